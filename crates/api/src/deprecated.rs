@@ -21,12 +21,10 @@ impl WorkflowState {
     pub const ALL: [Self; 4] = [Self::Running, Self::Succeeded, Self::Failed, Self::Cancelled];
 }
 
-/// Keeps nacks and extends comparable. The progress is compared as text.
+/// Keeps nacks and extends comparable. The JSON of users is compared as text.
 impl PartialEq for Report {
     fn eq(&self, other: &Self) -> bool {
-        let Self { progress, log } = self;
-        let other_progress = other.progress.as_ref().map(|json| json.get());
-        progress.as_ref().map(|json| json.get()) == other_progress && *log == other.log
+        serde_json::to_string(self).ok() == serde_json::to_string(other).ok()
     }
 }
 

@@ -18,6 +18,56 @@ pub struct HistoryQuery {
     /// The time between two points. `10s` returns the last hour, `1m` the last day.
     #[schemars(extend("default" = "10s"))]
     pub step: Option<HistoryStep>,
+    /// The period that the series cover. Replaces `step`.
+    pub period: Option<Period>,
+}
+
+/// The period that time series and figures cover.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::EnumString)]
+#[non_exhaustive]
+pub enum Period {
+    /// The last hour, in steps of ten seconds.
+    #[default]
+    #[serde(rename = "1h")]
+    #[strum(serialize = "1h")]
+    Hour,
+    /// The last day, in steps of a minute.
+    #[serde(rename = "1d")]
+    #[strum(serialize = "1d")]
+    Day,
+    /// The last 30 days, in steps of an hour.
+    #[serde(rename = "30d")]
+    #[strum(serialize = "30d")]
+    Month,
+}
+
+impl Period {
+    /// Returns the time between two points.
+    pub const fn step(self) -> Duration {
+        match self {
+            Self::Hour => HistoryStep::TenSeconds.duration(),
+            Self::Day => HistoryStep::Minute.duration(),
+            Self::Month => Duration::from_secs(3_600),
+        }
+    }
+
+    /// Returns the number of points in each series.
+    pub const fn points(self) -> usize {
+        match self {
+            Self::Hour => HistoryStep::TenSeconds.points(),
+            Self::Day => HistoryStep::Minute.points(),
+            Self::Month => 30 * 24,
+        }
+    }
+}
+
+impl From<HistoryStep> for Period {
+    fn from(step: HistoryStep) -> Self {
+        match step {
+            HistoryStep::TenSeconds => Self::Hour,
+            HistoryStep::Minute => Self::Day,
+        }
+    }
 }
 
 /// The time between two points of a time series.
@@ -65,7 +115,7 @@ impl FromStr for HistoryStep {
 /// The values of a time series, oldest first.
 pub type Series = Vec<Option<u32>>;
 
-/// Time series that the node that answers has measured since it started. All series have the same
+/// Time series that the node that answers has measured. All series have the same
 /// length. A value is null if the node was down or had no leader, or if the queue was too quiet to
 /// be recorded.
 #[skip_serializing_none]

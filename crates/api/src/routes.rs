@@ -130,6 +130,12 @@ routes! {
     "/v1/queues/{queue}/history" {
         GET_QUEUE_HISTORY = Get, Queue(Read);
     }
+    "/v1/queues/{queue}/type-history" {
+        GET_TYPE_HISTORY = Get, Queue(Read);
+    }
+    "/v1/types" {
+        LIST_TYPES = Get, Listed;
+    }
     "/v1/queues/{queue}/dequeue" {
         DEQUEUE_FROM_QUEUE = Post, Queue(Consume);
     }
@@ -164,6 +170,9 @@ routes! {
     }
     "/v1/tasks/{task}/result" {
         GET_TASK_RESULT = Get, Queue(Read);
+    }
+    "/v1/tasks/{task}/watch" {
+        WATCH_TASK = Get, Queue(Read);
     }
     "/v1/failures" {
         LIST_FAILURES = Get, Listed;
@@ -304,6 +313,9 @@ routes! {
         GET_API_KEY = Get, Access::Admin;
         PUT_API_KEY = Put, Access::Admin;
         DELETE_API_KEY = Delete, Access::Admin;
+    }
+    "/v1/permissions" {
+        GET_PERMISSIONS = Get, AnyKey;
     }
     "/v1/audit" {
         LIST_AUDIT = Get, Access::Admin;

@@ -15,7 +15,7 @@ use crate::bench::Bench;
 use crate::bridges::{Push, Relay};
 use crate::command::{
     Ack, ApiKeys, Audit, Cluster, Dequeue, Enqueue, Events, Extend, Failures, Forecast, Limits,
-    Nack, Queues, Release, Schedules, Serve, Tasks, Workers, Workflows,
+    Nack, Queues, Release, Schedules, Serve, Tasks, Types, Workers, Workflows,
 };
 use crate::dev::Dev;
 use crate::failure::Failure;
@@ -158,6 +158,7 @@ pub(crate) enum ClientCommand {
     Tasks(Tasks),
     Events(Events),
     Failures(Failures),
+    Types(Types),
     Queues(Queues),
     Forecast(Forecast),
     History(History),
@@ -303,6 +304,7 @@ impl ClientCommand {
             Self::Forecast(forecast) => forecast.run(global).await,
             Self::History(history) => history.run(global).await,
             Self::Failures(failures) => failures.run(global).await,
+            Self::Types(types) => types.run(global).await,
             Self::Limits(limits) => limits.run(global).await,
             Self::Schedules(schedules) => schedules.run(global).await,
             Self::Workflows(workflows) => workflows.run(global).await,

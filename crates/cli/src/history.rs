@@ -41,7 +41,7 @@ fn step(text: &str) -> Result<HistoryStep, String> {
 
 impl History {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let query = HistoryQuery { step: self.step };
+        let query = HistoryQuery { step: self.step, period: None };
         let history = fetch(global.client()?.history(self.queue.as_ref(), &query)).await?;
         global.output().show(&history, |history| text(history))
     }

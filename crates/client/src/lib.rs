@@ -46,6 +46,7 @@ mod retries;
 mod servers;
 mod streams;
 mod unset;
+mod watch;
 
 /// Compiles the examples of the manual.
 #[cfg(doctest)]
@@ -64,3 +65,4 @@ pub use ferry_api::Keys;
 pub use ferry_types as types;
 pub use request::{Request, Response};
 pub use streams::{Assignments, Events};
+pub use watch::Watch;

@@ -19,7 +19,7 @@ use crate::{Cause, Client, Error, lookout};
 const ASSIGNMENTS_SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Time without any data after which a stream of events counts as lost. Nodes send a comment every
 /// 15 seconds.
-const EVENTS_SILENCE_MAX: Duration = Duration::from_secs(40);
+pub(crate) const EVENTS_SILENCE_MAX: Duration = Duration::from_secs(40);
 
 /// Fields that distinguish an invalid task from another kind of item.
 const TASK_FIELDS: &[&str] = &["id", "queue", "state", "enqueued_at"];
@@ -184,7 +184,7 @@ fn has_fields(json: &RawValue, names: &[&str]) -> bool {
 
 /// Splits the body of a response into lines.
 #[derive(Debug)]
-struct Lines {
+pub(crate) struct Lines {
     client: Client,
     server: usize,
     response: reqwest::Response,
@@ -196,7 +196,7 @@ struct Lines {
 }
 
 impl Lines {
-    fn new(
+    pub(crate) fn new(
         client: &Client,
         server: &Server,
         response: reqwest::Response,
@@ -213,7 +213,7 @@ impl Lines {
     }
 
     /// Returns the next line with its line end, or `None` at the end of the body. Cancel-safe.
-    async fn next(&mut self) -> Result<Option<Vec<u8>>, Error> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Vec<u8>>, Error> {
         loop {
             if let Some(end) = self.text[self.searched..].iter().position(|byte| *byte == b'\n') {
                 let line = self.text.drain(..=self.searched + end).collect();

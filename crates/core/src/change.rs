@@ -1,9 +1,11 @@
+use std::ops::Range;
+
 use bytes::Bytes;
 use ferry_types::{LogIndex, TaskId};
 
 use crate::row::{
     ApiKeyRow, AuditRow, CountersRow, EndedRow, ErrorKey, EventRow, FailureRow, IdempotencyRow,
-    KeyBucketRow, KeyTurnRow, LeadersRow, LeftoverRow, LimitRow, QueueRow, RecordRow, RecordSpan,
+    KeyBucketRow, KeyTurnRow, LeadersRow, LeftoverKey, LeftoverRow, LimitRow, OutputRow, QueueRow, RecordRow, RecordSpan,
     ReleasedLockRow, ReportRow, ScheduleRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
 };
 
@@ -105,7 +107,11 @@ pub enum Change {
     /// Writes the work that the end of a task has left.
     PutLeftover(LeftoverRow),
     /// Deletes such a row by its [key](LeftoverRow::key).
-    DeleteLeftover((bool, u64)),
+    DeleteLeftover(LeftoverKey),
+    /// Writes a slot of a task's output.
+    PutOutput(TaskId, u32, OutputRow),
+    /// Deletes slots of a task's output, which may be empty.
+    DeleteOutput(TaskId, Range<u32>),
 }
 
 impl Change {
@@ -156,6 +162,8 @@ impl Change {
             | Self::DeleteRecords(..)
             | Self::PutLeftover(_)
             | Self::DeleteLeftover(_)
+            | Self::PutOutput(..)
+            | Self::DeleteOutput(..)
             | Self::PutFailure(_)
             | Self::DeleteFailure(..) => None,
         }

@@ -12,6 +12,7 @@ mod dequeue;
 mod enqueue;
 mod import;
 mod limit;
+mod output;
 mod queue;
 mod schedule;
 mod settle;
@@ -34,6 +35,8 @@ pub use enqueue::{
 };
 pub use import::{DeadLetter, DeadTask, FailedTask, Import, ImportedTask, TaskIdentity};
 pub use limit::{DeleteLimit, LimitScope, LimitSettings, PutLimit, Rate};
+pub(crate) use output::lines;
+pub use output::{NewOutput, OpenStep};
 pub use queue::{
     Annotation, DelayChange, DeleteQueue, PauseQueue, PutQueue, QueueSettings, RetryPolicy,
     TaskDefaults, TaskTypes,
@@ -42,7 +45,7 @@ pub use schedule::{
     CatchUp, Cron, DeleteSchedule, Fire, Firing, PutSchedule, Recurrence, ScheduleSettings,
 };
 pub use settle::{Ack, Action, Extend, Nack, Release, Report, RoomWait, Settle, Settlement};
-pub use sweep::{ChangeTasks, ErrorMatches, Sweep, TaskAction, TaskFilter};
+pub use sweep::{Awaited, ChangeTasks, ErrorMatches, Sweep, TaskAction, TaskFilter};
 pub use task::record::{
     Record, RecordKind, RetryChildren, RetryFrom, Signal, StartChildren, StartOver, Wake,
 };

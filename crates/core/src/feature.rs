@@ -158,6 +158,10 @@ pub enum Feature {
     NackOptions,
     /// The time limit of a task that is leased ahead begins when its worker starts it.
     LeasesAhead,
+    /// A report can have output and open steps.
+    Output,
+    /// A change of many tasks can select by parent, or by what they wait for.
+    DurableFilters,
 }
 
 impl Feature {
@@ -230,7 +234,9 @@ impl Feature {
             | Self::TaskTypes
             | Self::StoredRequests
             | Self::NackOptions
-            | Self::LeasesAhead => 4,
+            | Self::LeasesAhead
+ | Self::Output
+ | Self::DurableFilters => 4,
         }
     }
 }
@@ -304,6 +310,8 @@ impl fmt::Display for Feature {
             Self::StoredRequests => "a request with an age",
             Self::NackOptions => "a nack with `lost` or `min_delay_ms`",
             Self::LeasesAhead => "a dequeue with `ahead`, or an extension with `running_ms`",
+            Self::Output => "the output of a task",
+            Self::DurableFilters => "changing tasks by their parent or their wait",
             Self::Spilling => "keeping errors on disk",
             Self::FreedUniqueKeys => "freeing the unique keys of deleted tasks",
         })

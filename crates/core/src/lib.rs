@@ -35,8 +35,10 @@
 //!   sets the next firing.
 //! - **I14** Records never change, each start or revival of a child gives one outcome to the life of
 //!   the parent that started it, and no task waits for a total that it has reached.
+//! - **I15** A chunk of output keeps its number and its content until it is dropped, and a repeated
+//!   report adds none.
 //!
-//! Payloads, results, reports, records and long errors pass through to the disk. The leader
+//! Payloads, results, reports, records, output and long errors pass through to the disk. The leader
 //! handles waiting requests and timers outside this crate, by reacting to [`Effect`]s.
 
 #![forbid(unsafe_code)]
@@ -74,6 +76,7 @@ pub use rejection::Rejection;
 pub use reply::Reply;
 pub use state::StateName;
 pub use view::traffic::{Sums, TrafficBucket, TrafficView};
+pub use view::types::{Durations, TypeTotals, TypeView};
 pub use view::{
     ApiKeyView, Availability, Direction, FailureView, HistoryView, Hold, LeaseView, LimitView,
     OutcomeView, QueueLoad, QueueTotals, QueueView, ReadyTask, ScanStep, ScheduleView, TaskLease,

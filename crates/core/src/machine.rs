@@ -28,11 +28,11 @@ use std::collections::BTreeMap;
 
 use ferry_types::{LogIndex, TaskId, Timestamp};
 
-use crate::row::{CountersRow, LeftoverRow, TimeOffset};
+use crate::row::{CountersRow, LeftoverKey, LeftoverRow, TimeOffset};
 use crate::view::QueueTotals;
 use crate::{Change, Effect, Feature, Rejection, Reply};
 use queue::Queues;
-use stats::QueueStats;
+use stats::{QueueStats, TypeStats};
 use tables::{ApiKeys, AuditLog, Failures, IdempotencyCache, Leaders, Schedules, Tasks};
 use task::{Size, Task};
 
@@ -68,9 +68,9 @@ pub struct Machine {
     /// Finished or removed tasks that other tasks still wait for. The value is false only if the
     /// task succeeded.
     ended: BTreeMap<TaskId, bool>,
-    leftovers: BTreeMap<(bool, u64), LeftoverRow>,
+    leftovers: BTreeMap<LeftoverKey, LeftoverRow>,
     /// The records of removed tasks that failure tasks still read, with the same keys.
-    kept_records: BTreeMap<(bool, u64), LeftoverRow>,
+    kept_records: BTreeMap<LeftoverKey, LeftoverRow>,
     leaders: Leaders,
     schedules: Schedules,
     api_keys: ApiKeys,
@@ -78,6 +78,7 @@ pub struct Machine {
     failures: Failures,
     /// Statistics that this node collects, by queue number. They are neither stored nor compared.
     stats: BTreeMap<u32, QueueStats>,
+    types: TypeStats,
     /// Events in all queues, including deleted ones. Neither stored nor compared.
     totals: QueueTotals,
     /// Number of cached replies that this node evicted before they expired.
@@ -116,6 +117,7 @@ impl Default for Machine {
             audit_log: AuditLog::default(),
             failures: Failures::default(),
             stats: BTreeMap::new(),
+            types: TypeStats::default(),
             totals: QueueTotals::default(),
             evicted_replies: 0,
             evicted_unique_keys: 0,
@@ -141,6 +143,7 @@ impl PartialEq for Machine {
             audit_log,
             failures,
             stats: _,
+            types: _,
             totals: _,
             evicted_replies: _,
             evicted_unique_keys: _,

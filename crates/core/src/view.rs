@@ -2,6 +2,7 @@
 
 mod task;
 pub(crate) mod traffic;
+pub(crate) mod types;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,6 +3,7 @@
 "use strict";
 
 const INTERVAL_MS = 2000;
+const CHANGE_MS = 250;
 
 /** Changes `old` so that it equals `next`, without touching what the user is editing. */
 function update(old, next) {
@@ -72,7 +73,21 @@ function isSelecting() {
   return isPointing || !getSelection().isCollapsed || document.querySelector("td input:checked") !== null;
 }
 
+let [timer, isRefreshing, hasChanged] = [undefined, false, false];
+
+// The page of a task follows its stream.
+document.addEventListener("changed", () => {
+  if (!hasChanged && !isRefreshing) refreshIn(CHANGE_MS);
+  hasChanged = true;
+});
+
+function refreshIn(milliseconds) {
+  clearTimeout(timer);
+  timer = setTimeout(refresh, milliseconds);
+}
+
 async function refresh() {
+  [isRefreshing, hasChanged] = [true, false];
   const main = document.querySelector("main[data-live]");
   if (main && !document.hidden && !isSelecting()) {
     const offline = document.querySelector("#offline");
@@ -88,9 +103,10 @@ async function refresh() {
       offline.hidden = false;
     }
   }
-  setTimeout(refresh, INTERVAL_MS);
+  isRefreshing = false;
+  refreshIn(hasChanged ? CHANGE_MS : INTERVAL_MS);
 }
-setTimeout(refresh, INTERVAL_MS);
+refreshIn(INTERVAL_MS);
 
 function typing(target) {
   return target.matches("input, textarea, select");
@@ -117,7 +133,7 @@ document.addEventListener("keydown", (event) => {
 function showValues(chart, share) {
   const { first, length } = chart.dataset;
   const time = new Date(Number(first) + Number(length) * (share ?? 1));
-  chart.querySelector("time").textContent = share === undefined ? "" : time.toISOString().slice(11, 19);
+  chart.querySelector("time").textContent = share === undefined ? "" : time.toISOString().slice(length > 864e5 ? 0 : 11, 19).replace("T", " ");
   for (const line of chart.querySelectorAll("[data-points]")) {
     const points = line.dataset.points.split("|");
     const last = points.findLast((point) => point !== "–") ?? "–";

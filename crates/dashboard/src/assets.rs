@@ -12,7 +12,7 @@ pub(crate) struct Asset {
     text: &'static str,
 }
 
-const ASSETS: [Asset; 4] = [
+const ASSETS: [Asset; 5] = [
     Asset {
         path: "/assets/dashboard.css",
         media_type: "text/css; charset=utf-8",
@@ -27,6 +27,11 @@ const ASSETS: [Asset; 4] = [
         path: "/assets/controls.js",
         media_type: "text/javascript; charset=utf-8",
         text: include_str!("../assets/controls.js"),
+    },
+    Asset {
+        path: "/assets/watch.js",
+        media_type: "text/javascript; charset=utf-8",
+        text: include_str!("../assets/watch.js"),
     },
     Asset {
         path: "/assets/icon.svg",

@@ -56,6 +56,7 @@ fn text(item: &HistoryItem) -> Option<&'static str> {
         TaskChange::Nacked => "failed",
         TaskChange::LeaseExpired => "timed out",
         TaskChange::Released if item.state == TaskState::Cancelled => "stopped by its worker",
+        TaskChange::Released if item.state == TaskState::Scheduled => "began to wait",
         TaskChange::Released => "returned",
         TaskChange::Cancelled => "cancelled",
         TaskChange::Expired => "expired",

@@ -1,6 +1,9 @@
 //! Draws time series as SVG.
 
+mod types;
+
 use std::fmt::Write;
+use std::ops::Range;
 
 use ferry_api::{Election, HistoryDocument, Series};
 use ferry_types::values::format_duration;
@@ -8,6 +11,7 @@ use jiff::Timestamp;
 use minijinja::value::Serde;
 use minijinja::{Error, Value};
 
+pub(crate) use self::types::type_chart;
 use crate::format;
 
 const WIDTH: f64 = 720.0;
@@ -33,58 +37,96 @@ pub(crate) fn chart(
     let history = history.0;
     // All charts of a page show the same period.
     let start = start(&history.tasks.ready);
-    let series: Vec<_> = lines
-        .0
-        .iter()
-        .map(|(label, path)| {
-            let known = series(&history, path).get(start..).unwrap_or_default();
-            (label, points(known, unit, history.step_ms))
-        })
-        .collect();
-    let highest =
-        series.iter().flat_map(|(_, points)| points).flatten().copied().fold(0.0, f64::max);
-    let middle = round_up(highest / 2.0, unit);
-    let top = 2.0 * middle;
-    let period = Period::new(&history, start);
-    let mut svg = String::new();
-    let _ = write!(
-        svg,
-        "<figure class='chart card' data-first={} data-length={}><figcaption>{title} <time></time></figcaption>\
-         <ul class=legend>",
-        period.first, period.length
-    );
-    for (index, (label, points)) in series.iter().enumerate() {
-        let text = |point: &Option<f64>| point.map_or("–".into(), |value| amount(value, unit));
-        let last = text(points.iter().rfind(|point| point.is_some()).unwrap_or(&None));
-        let all: Vec<String> = points.iter().map(text).collect();
-        let all = all.join("|");
-        let _ = write!(svg, "<li class=c{index} data-points='{all}'>{label} <b>{last}</b></li>");
+    let lines = lines.0.iter().map(|(label, path)| {
+        let known = series(&history, path).get(start..).unwrap_or_default();
+        (label.as_str(), points(known, unit, history.step_ms))
+    });
+    let period = Period::new(history.first_at, history.step_ms, start..history.events.enqueued.len());
+    let (lines, marks) = (lines.collect(), history.elections.iter().map(election).collect());
+    let (marked, overlay) = (("election", "New leader"), String::new());
+    Ok(Chart { title, unit, lines, period, marks, marked, overlay }.draw())
+}
+
+struct Chart<'a> {
+    title: &'a str,
+    unit: &'a str,
+    lines: Vec<(&'a str, Vec<Option<f64>>)>,
+    period: Period,
+    marks: Vec<Mark>,
+    /// The class and the label of the marks.
+    marked: (&'a str, &'a str),
+    /// HTML that covers the lines.
+    overlay: String,
+}
+
+/// An event that is drawn as a vertical line.
+struct Mark {
+    at_ms: u64,
+    text: String,
+}
+
+impl Chart<'_> {
+    fn draw(&self) -> Value {
+        let Self { title, unit, lines, period, marked: (class, marked), overlay, .. } = self;
+        let highest = lines.iter().flat_map(|(_, points)| points).flatten().copied().fold(0.0, f64::max);
+        let middle = round_up(highest / 2.0, unit);
+        let top = 2.0 * middle;
+        let mut svg = String::new();
+        let _ = write!(
+            svg,
+            "<figure class='chart card' data-first={} data-length={}><figcaption>{title} <time></time></figcaption>\
+             <ul class=legend>",
+            period.first, period.length
+        );
+        // Failures have the same colour in all charts.
+        let colour = |index: usize| match lines[index].0 {
+            "Succeeded" => 1,
+            "Failed" => 2,
+            _ => index,
+        };
+        for (index, (label, points)) in lines.iter().enumerate() {
+            let text = |point: &Option<f64>| point.map_or("–".into(), |value| amount(value, unit));
+            let last = text(points.iter().rfind(|point| point.is_some()).unwrap_or(&None));
+            let all = points.iter().map(text).collect::<Vec<_>>().join("|");
+            let _ = write!(svg, "<li class=c{} data-points='{all}'>{label} <b>{last}</b></li>", colour(index));
+        }
+        let marks = self.marks();
+        if !marks.is_empty() {
+            let _ = write!(svg, "<li class={class}>{marked}</li>");
+        }
+        let _ = write!(
+            svg,
+            "</ul><ol class=scale><li>{}<li>{}<li>0</ol><div class=plot>\
+             <svg viewBox='0 0 {WIDTH} {HEIGHT}' preserveAspectRatio=none role=img aria-label='{title}'>{marks}",
+            axis_label(top, unit),
+            axis_label(middle, unit)
+        );
+        for (index, (_, points)) in lines.iter().enumerate() {
+            let _ = write!(svg, "<path class='line c{}' d='{}'/>", colour(index), path(points, top));
+        }
+        let _ = write!(svg, "</svg>{overlay}</div><ol class=times>");
+        for part in 0..=4 {
+            let _ = write!(svg, "<li>{}{}</li>", period.label(part), if part == 4 { " UTC" } else { "" });
+        }
+        svg.push_str("</ol></figure>");
+        Value::from_safe_string(svg)
     }
-    let elections = elections(&history, period);
-    if !elections.is_empty() {
-        svg.push_str("<li class=election>New leader</li>");
+
+    fn marks(&self) -> String {
+        let (mut svg, Period { first, length }) = (String::new(), self.period);
+        for Mark { at_ms, text } in &self.marks {
+            if let Some(after) = at_ms.checked_sub(first).filter(|after| *after <= length) {
+                let (x, class) = (after as f64 / length as f64 * WIDTH, self.marked.0);
+                let text = escaped(text);
+                let _ = write!(svg, "<g class={class}><title>{text}</title><path d='M{x:.0} 0V{HEIGHT}'/></g>");
+            }
+        }
+        svg
     }
-    let _ = write!(
-        svg,
-        "</ul><ol class=scale><li>{}<li>{}<li>0</ol><div class=plot>\
-         <svg viewBox='0 0 {WIDTH} {HEIGHT}' preserveAspectRatio=none role=img aria-label='{title}'>",
-        axis_label(top, unit),
-        axis_label(middle, unit)
-    );
-    svg.push_str(&elections);
-    for (index, (_, points)) in series.iter().enumerate() {
-        let _ = write!(svg, "<path class='line c{index}' d='{}'/>", path(points, top));
-    }
-    let label = |part: u64| {
-        let millis = i64::try_from(period.first + period.length * part / 4).unwrap_or_default();
-        Timestamp::from_millisecond(millis).map(format::clock).unwrap_or_default()
-    };
-    let _ = write!(svg, "</svg></div><ol class=times>");
-    for part in 0..=4 {
-        let _ = write!(svg, "<li>{}{}</li>", label(part), if part == 4 { " UTC" } else { "" });
-    }
-    svg.push_str("</ol></figure>");
-    Ok(Value::from_safe_string(svg))
+}
+
+fn escaped(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('\'', "&#39;")
 }
 
 /// Returns the path of a small chart without labels.
@@ -171,12 +213,20 @@ struct Period {
 }
 
 impl Period {
-    /// Returns the period from the point `start` to the last one.
-    fn new(history: &HistoryDocument, start: usize) -> Self {
-        let points = history.events.enqueued.len().saturating_sub(start).max(2);
-        Self {
-            first: history.first_at.as_millis() + start as u64 * history.step_ms,
-            length: (points as u64 - 1) * history.step_ms,
+    /// Returns the period of some points of a series.
+    fn new(first_at: ferry_types::Timestamp, step_ms: u64, points: Range<usize>) -> Self {
+        let first = first_at.as_millis() + points.start as u64 * step_ms;
+        Self { first, length: (points.len().max(2) as u64 - 1) * step_ms }
+    }
+
+    /// Returns the time or the day after some quarters of the period.
+    fn label(self, quarters: u64) -> String {
+        let millis = i64::try_from(self.first + self.length * quarters / 4).unwrap_or_default();
+        let time = Timestamp::from_millisecond(millis).unwrap_or_default();
+        match self.length / 86_400_000 {
+            0 => format::clock(time),
+            1..4 => time.strftime("%a %H:%M").to_string(),
+            _ => time.strftime("%b %-d").to_string(),
         }
     }
 }
@@ -187,25 +237,9 @@ fn start(series: &[Option<u32>]) -> usize {
     known.min(series.len().saturating_sub(POINTS_MIN))
 }
 
-/// Marks the elections.
-fn elections(history: &HistoryDocument, period: Period) -> String {
-    let mut svg = String::new();
-    let Period { first, length } = period;
-    for Election { at, leader, without_leader_ms } in &history.elections {
-        let Some(after) = at.as_millis().checked_sub(first).filter(|after| *after <= length) else {
-            continue;
-        };
-        let x = after as f64 / length as f64 * WIDTH;
-        let pause = without_leader_ms.map_or(String::new(), |pause| {
-            format!(" after {} without a leader", format::duration(pause))
-        });
-        let _ = write!(
-            svg,
-            "<g class=election><title>Node {leader} became the leader{pause}</title>\
-             <path d='M{x:.0} 0V{HEIGHT}'/></g>"
-        );
-    }
-    svg
+fn election(Election { at, leader, without_leader_ms }: &Election) -> Mark {
+    let pause = without_leader_ms.map(|pause| format!(" after {} without a leader", format::duration(pause)));
+    Mark { at_ms: at.as_millis(), text: format!("Node {leader} became the leader{}", pause.unwrap_or_default()) }
 }
 
 /// Returns the next value that is easy to read on an axis.

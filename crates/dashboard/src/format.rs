@@ -36,7 +36,7 @@ pub(crate) fn count(number: u64) -> String {
 }
 
 /// Formats a number with at most two significant decimals.
-pub(crate) fn decimal(number: f64) -> String {
+pub fn decimal(number: f64) -> String {
     match number.abs() {
         _ if number.fract() == 0.0 => count(number as u64),
         ..0.01 => "< 0.01".into(),
@@ -56,15 +56,16 @@ pub(crate) fn bytes(number: u64) -> String {
 }
 
 /// Formats a duration in its largest unit that divides it well enough to read.
-pub(crate) fn duration(millis: u64) -> String {
+pub fn duration(millis: u64) -> String {
     let seconds = millis / 1_000;
+    let rounded = |unit: u64| (seconds + unit / 2) / unit;
     match seconds {
         0 => format!("{millis} ms"),
         1..10 if !millis.is_multiple_of(1_000) => format!("{:.1} s", millis as f64 / 1_000.0),
         1..120 => format!("{seconds} s"),
         120..7_200 => format!("{} min", seconds / 60),
-        7_200..172_800 => format!("{} h", seconds / 3_600),
-        _ => format!("{} d", seconds / 86_400),
+        7_200..172_800 => format!("{} h", rounded(3_600)),
+        _ => format!("{} d", rounded(86_400)),
     }
 }
 

@@ -11,11 +11,12 @@
 mod assets;
 mod attempts;
 mod charts;
-mod format;
+pub mod format;
 mod forms;
 mod graph;
 mod json;
 mod pages;
+mod permissions;
 mod queues;
 mod response;
 mod search;
@@ -72,6 +73,12 @@ impl Dashboard {
             || path == search::PATH
             || Asset::find(path).is_some()
             || Target::find(path).is_some()
+    }
+
+    /// Returns the path of the API whose stream a page follows at `path`. The server passes it on.
+    pub fn stream(path: &str) -> Option<String> {
+        let task = path.strip_prefix("/tasks/")?.strip_suffix("/watch")?;
+        Some(ferry_api::routes::WATCH_TASK.path_with(task))
     }
 
     /// Returns the style sheet, script or image at `path`. They need no session.
@@ -177,7 +184,8 @@ impl Dashboard {
         };
         if requests.is_dry_run {
             let back = local_path(form.field("next").unwrap_or_default());
-            let context = context! { form => form.fields(), back, response };
+            let user = permissions::read(api).await;
+ let context = context! { form => form.fields(), back, response, user };
             return Ok(self.render(StatusCode::OK, "confirm.html", request, context));
         }
         let mut notice = form.notice(&response, changed);

@@ -1,5 +1,6 @@
 //! The pages, and the API requests that each of them needs.
 
+mod family;
 mod target;
 mod tasks;
 
@@ -48,20 +49,28 @@ enum Kind {
     Similar,
     /// The first dead task of the workflow.
     DeadStep,
-    /// The durable steps of the task.
+    /// The durable steps and the descendants of the task.
     Timeline,
+    /// One step of the task, with its whole values.
+    Step,
+    /// The history of all queues, or of the busiest one that the user may read.
+    History,
 }
 
 const fn read(name: &'static str, path: &'static str) -> Read {
     Read { name, path, query: &[], kind: Kind::Response }
 }
 
+const PERIOD: &[&str] = &["step", "period"];
+
 const QUEUES: Read =
     Read { kind: Kind::Queues, ..read("queues", "/v1/queues?limit=1000&consistency=stale") };
 const CLUSTER: Read = read("cluster", "/v1/cluster");
-const HISTORY: Read = Read { query: &["step"], ..read("history", "/v1/history") };
+const HISTORY: Read = Read { query: PERIOD, ..read("history", "/v1/history") };
+const TYPES: Read = Read { query: &["period"], ..read("types", "/v1/types") };
+const QUEUE_TYPES: Read = Read { path: "/v1/types?queue={queue}", ..TYPES };
 const QUEUE_HISTORY: Read =
-    Read { query: &["step"], ..read("history", "/v1/queues/{queue}/history") };
+    Read { query: PERIOD, ..read("history", "/v1/queues/{queue}/history") };
 /// Only the leader knows the idle workers that are not registered.
 const WORKERS: Read = Read { kind: Kind::Leader, ..read("workers", "/v1/workers?limit=1000") };
 const FAILURES: Read = read("failures", "/v1/failures?limit=200&consistency=stale");
@@ -77,7 +86,8 @@ const PAGES: &[Page] = &[
             CLUSTER,
             QUEUES,
             read("failures", "/v1/failures?limit=5&consistency=stale"),
-            HISTORY,
+            Read { kind: Kind::History, ..HISTORY },
+            TYPES,
             read("workers", "/v1/workers?limit=1000&consistency=stale"),
         ],
     },
@@ -88,12 +98,24 @@ const PAGES: &[Page] = &[
         reads: &[
             read("queue", "/v1/queues/{queue}?consistency=stale"),
             QUEUE_HISTORY,
+            QUEUE_TYPES,
             read("forecast", "/v1/queues/{queue}/forecast?consistency=stale"),
             read("failures", "/v1/failures?queue={queue}&limit=10&consistency=stale"),
             read("leased", "/v1/tasks?queue={queue}&state=leased&limit=5&consistency=stale"),
         ],
     },
     Page { path: "/queues/{queue}/chart.svg", template: "chart.svg", reads: &[QUEUE_HISTORY] },
+    Page { path: "/types", template: "types.html", reads: &[Read { query: &["period", "queue"], ..TYPES }] },
+    Page {
+        path: "/types/{queue}",
+        template: "type.html",
+        reads: &[
+            Read { query: &["period", "type", "other"], ..read("history", "/v1/queues/{queue}/type-history") },
+            QUEUE_TYPES,
+            Read { query: &["type"], ..read("failures", "/v1/failures?queue={queue}&limit=5&consistency=stale") },
+            Read { query: &["type"], ..read("latest", "/v1/tasks?queue={queue}&order=newest&limit=5&consistency=stale") },
+        ],
+    },
     Page {
         path: "/tasks",
         template: "tasks.html",
@@ -113,6 +135,7 @@ const PAGES: &[Page] = &[
             Read { name: "timeline", kind: Kind::Timeline, ..TASK },
         ],
     },
+    Page { path: "/tasks/{task}/step", template: "step.html", reads: &[Read { name: "step", kind: Kind::Step, ..TASK }] },
     Page {
         path: "/tasks/{task}/curl.txt",
         template: "curl.txt",

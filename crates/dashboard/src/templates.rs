@@ -14,7 +14,7 @@ use minijinja::syntax::SyntaxConfig;
 use minijinja::{Environment, UndefinedBehavior, Value, path_loader};
 
 use crate::search::terms;
-use crate::{attempts, charts, format, graph, json, timeline};
+use crate::{attempts, charts, format, graph, json, permissions, timeline};
 
 /// Pages load nothing from elsewhere, run no inline scripts and are not shown in frames.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
@@ -47,7 +47,8 @@ const EMBEDDED: &[(&str, &str)] = &embedded! {
     "login.html" "overview.html" "parts/base.html" "parts/forms.html" "parts/macros.html"
     "parts/settings.html" "parts/tables.html" "problem.html" "queue.html" "queues.html" "reload.html"
     "schedule.html" "schedules.html" "start.html" "task.html" "tasks.html" "terms.txt" "worker.html"
-    "workers.html" "workflow.html" "workflows.html" "parts/timeline.html"
+    "workers.html" "workflow.html" "workflows.html" "parts/timeline.html" "step.html"
+    "type.html" "types.html"
 };
 
 /// The templates, with their filters and functions.
@@ -84,6 +85,7 @@ impl Templates {
         environment.add_filter("json_indented", json::indented);
         environment.add_filter("json_start", json::start);
         environment.add_filter("json_stored", |json: &str| escape_json(json).into_owned());
+        environment.add_filter("may", permissions::may);
         environment.add_filter("quote", format::quote);
         environment.add_filter("relative", format::relative);
         environment.add_filter("since", format::since);
@@ -94,6 +96,7 @@ impl Templates {
         environment.add_function("due_without_timeout", timeline::due);
         environment.add_function("graph", graph::graph);
         environment.add_function("spark", charts::spark);
+        environment.add_function("type_chart", charts::type_chart);
         Self(environment)
     }
 

@@ -2,15 +2,16 @@
 //! rows. `docs/internals/records.md` describes the records.
 
 mod fold;
+mod open;
 
-use ferry_api::{RecordDocument, RecordList, TaskDocument, TaskState, Wake};
+use ferry_api::{RecordDocument, RecordKind, RecordList, TaskDocument, TaskState, Wake};
 use ferry_types::limits::DELAY_MAX;
 use ferry_types::{TaskId, Timestamp};
 use minijinja::value::Serde;
 use serde::Serialize;
 
 use self::fold::Records;
-use crate::format;
+use crate::{format, json};
 
 /// Maximum number of names or children in a list.
 const LISTED_MAX: usize = 8;
@@ -19,6 +20,8 @@ const FIRST_ROWS: usize = 5;
 
 const WAITING: &str = "waiting";
 const FAILED: &str = "failed";
+/// Number of records whose values the page of a step shows.
+const VALUES_MAX: usize = 100;
 
 /// The steps of a task. Its texts come from users, and are not escaped.
 #[derive(Debug, Serialize)]
@@ -40,13 +43,17 @@ pub struct Timeline {
 pub struct Row {
     /// The number of rows that are left out before this one.
     pub skipped: usize,
+    /// Its position among all rows.
+    pub number: usize,
+    /// True if a worker has reported it, and any retry of the task runs it again.
+    pub is_open: bool,
     /// `run`, `sleep`, `wait`, `call` or `signal`.
     pub method: &'static str,
     /// The name, with a number from its second use on.
     pub name: String,
     /// The name and the occurrence for a retry from this step. A signal has none.
     pub step: Option<(String, u32)>,
-    /// How it has ended, or `waiting`.
+    /// How it has ended, `running` or `waiting`.
     pub state: &'static str,
     /// The time of its start.
     pub at: String,
@@ -68,15 +75,51 @@ pub struct Row {
     /// Completes the sentence "It waits for".
     #[serde(skip)]
     awaited: Option<String>,
+    /// The positions of the valid records with its values.
+    #[serde(skip)]
+    records: Vec<usize>,
+    #[serde(skip)]
+    failed_tries: usize,
+    /// The reported error of an open step.
+    #[serde(skip)]
+    error: Option<String>,
+}
+
+/// A value or an error of a step.
+#[derive(Serialize)]
+pub(crate) struct WholeValue {
+    title: String,
+    text: String,
+}
+
+impl Row {
+    /// Returns a lower number for a step that needs more attention.
+    pub(crate) fn urgency(&self) -> u8 {
+        match self.state {
+            FAILED | "interrupted" => 0,
+            "running" | WAITING | "unfinished" => 1,
+            _ => 2,
+        }
+    }
+}
+
+/// Returns the valid records, and all rows.
+fn fold(task: &TaskDocument, list: &RecordList, now: Timestamp) -> (Vec<RecordDocument>, Vec<Row>) {
+    let valid = RecordDocument::without_void(list.records.clone());
+    let valid: Vec<_> = valid.into_iter().map(|(_, record)| record).collect();
+    let mut rows = Records::new(&valid, task, now).rows();
+    list.open_steps.iter().for_each(|step| open::add(&mut rows, step, now));
+    for (number, row) in rows.iter_mut().enumerate() {
+        (row.number, row.at) = (number, row.times[0].to_string());
+    }
+    (valid, rows)
 }
 
 impl Timeline {
     /// Folds the records of a task into at most `rows_max` rows.
     pub fn new(task: &TaskDocument, list: &RecordList, rows_max: usize) -> Self {
         let now = task.finished_at.unwrap_or_else(|| now().max(list.now));
-        let valid = RecordDocument::without_void(list.records.clone());
-        let valid: Vec<_> = valid.into_iter().map(|(_, record)| record).collect();
-        let mut rows = Records::new(&valid, task, now).rows();
+        let (_, mut rows) = fold(task, list, now);
         let start = rows.iter().map(|row| row.times[0]).min().unwrap_or(now);
         let length = millis(start, rows.iter().map(|row| row.times[1]).max().unwrap_or(now));
         let mut signals = Vec::new();
@@ -92,10 +135,37 @@ impl Timeline {
             .then(|| format!("It waits for {}.", listed(&awaited, ", and for ")));
         let mut rows = shortened(rows, rows_max);
         for row in &mut rows {
-            row.at = row.times[0].to_string();
             row.bar = row.times.map(|time| millis(start, time) as f64 / length.max(1) as f64);
         }
         Self { rows, length: format::duration(length), waits_for, signals }
+    }
+
+    /// Returns the latest step that has failed or has not ended.
+    pub(crate) fn into_current(self) -> Option<Row> {
+        self.rows.into_iter().rfind(|row| row.urgency() < 2)
+    }
+
+    /// Returns a row with its values.
+    pub(crate) fn values(task: &TaskDocument, list: &RecordList, number: usize) -> Option<(Row, Vec<WholeValue>)> {
+        let (records, rows) = fold(task, list, task.finished_at.unwrap_or_else(now));
+        let row = rows.into_iter().nth(number)?;
+        let value = |record: &RecordDocument| {
+            let child = record.task.map(|id| format!(" of {id}")).unwrap_or_default();
+            if let Some(text) = record.error_of_step().or(record.error.clone()) {
+                return Some(WholeValue { title: format!("Error{child}"), text });
+            }
+            let title = match record.kind {
+                RecordKind::Result | RecordKind::Outcome => format!("Result{child}"),
+                RecordKind::Signal => format!("The signal “{}”", record.name),
+                RecordKind::Failure => "Error".into(),
+                RecordKind::Sleep | RecordKind::Wait | RecordKind::Decision | RecordKind::Restart | RecordKind::Children | RecordKind::Other | _ => return None,
+            };
+            Some(WholeValue { title, text: json::indented(record.value.as_ref()?.get()) })
+        };
+        let values = row.records.iter().filter_map(|at| value(&records[*at])).take(VALUES_MAX);
+        let reported = row.error.clone().map(|text| WholeValue { title: "Error".into(), text });
+        let values = values.chain(reported).collect();
+        Some((row, values))
     }
 }
 

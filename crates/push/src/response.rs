@@ -111,7 +111,12 @@ impl Response {
             }
             _ => return Err("it must be ack, nack or release".into()),
         };
-        let Report { progress, log } = report.unwrap_or_default();
+        let mut report = report.unwrap_or_default();
+        let (progress, log) = (report.progress.take(), std::mem::take(&mut report.log));
+        match report.check() {
+            Ok(rest) => task.adopt_output(rest),
+            Err(invalid) => task.log(invalid.to_string()),
+        }
         log.into_iter().for_each(|line| task.log(line));
         if let Some(Err(error)) = progress.map(|it| task.progress(&it)) {
             task.log(error.to_string());

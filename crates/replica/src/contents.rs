@@ -1,7 +1,7 @@
 //! Reads the rows that are only on disk. A failed read stops the node.
 
 use bytes::Bytes;
-use ferry_core::row::{AuditRow, ErrorKey, EventRow, ReportRow, TaskRow};
+use ferry_core::row::{AuditRow, ErrorKey, EventRow, OutputRow, ReportRow, TaskRow};
 use ferry_store::StoreError;
 use ferry_types::{LogIndex, TaskId};
 
@@ -43,6 +43,14 @@ impl Replica {
         span: ferry_core::row::RecordSpan,
     ) -> Result<Option<Vec<ferry_core::command::Record>>, StoreError> {
         self.inner.fail_stop.check_read(self.inner.state.records(task, span))
+    }
+
+    /// Returns the rows in some slots of a task's output. Reads from disk and may block.
+    ///
+    /// # Errors
+    /// The disk cannot be read.
+    pub fn output(&self, task: TaskId, slots: &[u32]) -> Result<Vec<OutputRow>, StoreError> {
+        self.inner.fail_stop.check_read(self.inner.state.output(task, slots))
     }
 
     /// Returns the events of the entries after `after`, in order and with real times. Stops when

@@ -39,7 +39,7 @@ pub use apply::answer::{Answer, LeasedTask};
 pub use apply::backup::Backup;
 pub use apply::digest::StateDigest;
 pub use apply::marker::rejected_entry;
-pub use apply::task_waiters::TaskWaiter;
+pub use apply::task_waiters::{TaskWaiter, Until};
 pub use error::{AdminError, DigestError, FeatureUnavailable, ProposeError, ReadError, StartError};
 pub use ferry_store::{Activity, ActivityKind, FsyncTimes, LogOptions, StateOptions};
 pub use listen::listen;

@@ -58,6 +58,9 @@ struct Site {
 
 impl Site {
     async fn respond(&self, request: Request) -> Response {
+        if let Some(path) = Dashboard::stream(request.uri().path()) {
+            return self.stream(request, &path).await;
+        }
         if !Dashboard::has(request.uri().path()) {
             return call(self.api.clone(), request).await;
         }
@@ -77,6 +80,19 @@ impl Site {
             },
         };
         response.map(|response| response.map(Body::from)).into_response()
+    }
+
+    /// Passes a stream of the API on. Scripts cannot send the API key, because they do not have it.
+    async fn stream(&self, mut request: Request, path: &str) -> Response {
+        let query = request.uri().query().unwrap_or_default();
+        let Ok(uri) = Uri::try_from(format!("{path}?{query}")) else {
+            return ApiError::invalid("path", "must name a task").into_response();
+        };
+        *request.uri_mut() = uri;
+        if let Some(authorization) = self.authorization(request.headers()) {
+            request.headers_mut().insert(AUTHORIZATION, authorization);
+        }
+        call(self.api.clone(), request).await
     }
 
     /// Checks the session, and only then reads the rest of the request.

@@ -136,7 +136,11 @@ pub async fn run_with(
         Arc::clone(&firings),
         next_firing_changed,
     ));
-    let recent = Arc::new(History::new(replica.now(), replica.time_offsets()));
+    let charts = history::ChartsFile::new(&config);
+    let recent = Arc::new(History::open(&charts, replica.now(), replica.time_offsets()));
+    let monitor = Arc::clone(&resources);
+    let has_room = move || monitor.budget().pause_of_leases().is_none();
+    let charts_loop = tokio::spawn(history::keep(Arc::clone(&recent), charts.clone(), has_room));
     let history_loop = tokio::spawn(history::run(replica.clone(), Arc::clone(&recent)));
     let peer = config.address.peer.clone();
     let reload = credentials::reload(Arc::clone(&process.credentials), peer, hangup()?);
@@ -155,7 +159,7 @@ pub async fn run_with(
         event_reads: Shares::half_of(2),
         workers,
         firings,
-        history: recent,
+        history: Arc::clone(&recent),
         forwarder: Forwarder::new(replica.clone()),
         catch_up: CatchUp::default(),
         operator_keys: process.credentials.operator_keys.clone(),
@@ -170,9 +174,12 @@ pub async fn run_with(
     tracing::info!("node shutting down");
     let shutdown = async {
         process.stopping.cancel();
+        drop(recent.measure_types(&replica));
         replica.hand_over().await;
         closing.cancel();
-        let _ = tokio::join!(http, http_for_nodes);
+        charts_loop.abort();
+        let saved = tokio::time::timeout(CLOSE_TIMEOUT, recent.save(charts));
+        let _ = tokio::join!(http, http_for_nodes, saved);
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, replica.shutdown()).await;
         stop_workers.cancel();
         let _ = worker_loop.await;

@@ -196,7 +196,7 @@ fn the_format_page_lists_every_keyspace() {
             | Keyspace::ReleasedLock => {
                 coded.insert((tag(keyspace), "text".into()));
             }
-            Keyspace::Record | Keyspace::Error | Keyspace::History => {
+            Keyspace::Record | Keyspace::Error | Keyspace::History | Keyspace::Output => {
                 coded.insert((tag(keyspace), "u64, u32".into()));
             }
             Keyspace::Leftover => drop(coded.insert((tag(keyspace), "u8, u64".into()))),

@@ -33,6 +33,20 @@ pub const PROGRESS_BYTES_MAX: usize = 1 << 10;
 pub const LOG_LINES_MAX: usize = 100;
 /// Maximum size of the reported log of a task, in bytes. The oldest lines are removed first.
 pub const LOG_BYTES_MAX: usize = 8 << 10;
+/// Maximum size of the output that a task keeps, in bytes. The oldest chunks are removed first.
+pub const OUTPUT_BYTES_MAX: usize = 2 << 20;
+/// The output of each report counts as a multiple of this size.
+pub const OUTPUT_BLOCK_BYTES: usize = 256;
+/// Maximum size of a chunk of output, in bytes of JSON.
+pub const CHUNK_BYTES_MAX: usize = 64 << 10;
+/// Maximum number of chunks in one report.
+pub const CHUNKS_PER_REPORT_MAX: usize = 10_000;
+/// Maximum number of open steps in a report. Further ones are dropped.
+pub const OPEN_STEPS_MAX: usize = 16;
+/// Maximum number of pairs of a queue and a task type that have figures.
+pub const TYPE_SERIES_MAX: usize = 200;
+/// Maximum number of task types of one queue that have their own figures.
+pub const TYPE_SERIES_OF_QUEUE_MAX: usize = 100;
 /// Maximum number of records of a task, including one for each unfinished child.
 pub const RECORDS_MAX: u32 = 10_000;
 /// Maximum size of the records of a task, in bytes of JSON.

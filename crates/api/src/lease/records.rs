@@ -139,6 +139,10 @@ pub struct RecordDocument {
 pub struct RecordList {
     /// The records, oldest first.
     pub records: Vec<RecordDocument>,
+    /// The runs that a worker has reported, and that have no record: they are running, have failed or
+    /// were interrupted. Only `GET /v1/tasks/{task}/records` returns them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub open_steps: Vec<crate::StepDocument>,
     /// The time of the cluster's last change. Later records are not older than this.
     #[serde(with = "Rfc3339")]
     pub now: Timestamp,

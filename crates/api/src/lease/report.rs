@@ -1,5 +1,5 @@
 use ferry_types::Timestamp;
-use ferry_types::limits::{LOG_BYTES_MAX, LOG_LINES_MAX, PROGRESS_BYTES_MAX};
+use ferry_types::limits::{CHUNK_BYTES_MAX, CHUNKS_PER_REPORT_MAX, DELAY_MAX, LOG_BYTES_MAX, LOG_LINES_MAX, OPEN_STEPS_MAX, PROGRESS_BYTES_MAX, RECORD_NAME_BYTES_MAX};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -7,9 +7,14 @@ use serde_with::skip_serializing_none;
 
 use super::settlement::truncate;
 use crate::json::Rfc3339;
+use crate::problem::invalid_field::millis;
 use crate::{InvalidField, json};
 
-/// The progress and the log of an attempt. Each report replaces the previous one of the task.
+/// Longer errors of steps are truncated.
+const STEP_ERROR_BYTES_MAX: usize = 512;
+
+/// The progress, log and output of an attempt. Each report replaces the progress and the log of the task,
+/// unless it has only `output` or `steps`. Below format level 4, these two are dropped.
 #[skip_serializing_none]
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -19,6 +24,45 @@ pub struct Report {
     /// The last lines of the log. Only the newest 100 lines and 8 KiB are kept.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "json::or_default")]
     pub log: Vec<String>,
+    /// Chunks to append to the output: JSON values of up to 64 KiB each. Only a live lease appends.
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "json::or_default")]
+    #[schemars(length(max = CHUNKS_PER_REPORT_MAX))]
+    pub output: Vec<Box<RawValue>>,
+    /// The number of chunks that this lease has emitted before these. The cluster skips those that it
+    /// has, so a report can be repeated. If some are missing, readers see a gap. Needed with `output`.
+    pub output_offset: Option<u32>,
+    /// The runs of durable steps that are in progress or have failed. They replace those of earlier
+    /// reports. Only the first 16 are kept.
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "json::or_default")]
+    pub steps: Vec<OpenStep>,
+}
+
+/// A run of a durable step that has no record yet.
+#[skip_serializing_none]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct OpenStep {
+    /// The name of the step.
+    #[schemars(length(min = 1, max = RECORD_NAME_BYTES_MAX))]
+    pub name: String,
+    /// The number of earlier steps with this name.
+    #[serde(default, deserialize_with = "json::or_default", skip_serializing_if = "json::is_zero")]
+    pub occurrence: u32,
+    /// The time for which it has run, in milliseconds.
+    #[serde(default, deserialize_with = "json::or_default")]
+    #[schemars(range(min = 0, max = millis(DELAY_MAX)))]
+    pub running_ms: u64,
+    /// Set if it has failed. Only the first 512 bytes are kept.
+    pub error: Option<String>,
+}
+
+impl OpenStep {
+    fn check(&mut self) -> Result<(), InvalidField> {
+        self.error.iter_mut().for_each(|error| truncate(error, STEP_ERROR_BYTES_MAX));
+        InvalidField::check_millis("running_ms", self.running_ms, 0, DELAY_MAX)?;
+        InvalidField::check_text("name", &self.name, RECORD_NAME_BYTES_MAX)
+    }
 }
 
 /// The last report of a task's worker.
@@ -38,13 +82,26 @@ pub struct ReportDocument {
 }
 
 impl Report {
-    /// Checks the size of the progress, and removes the oldest lines of a long log.
+    /// Checks the sizes of the progress and the chunks, and removes the oldest lines of a long log.
     ///
     /// # Errors
-    /// If the progress is larger than 1 KiB.
+    /// The first invalid field.
     pub fn check(mut self) -> Result<Self, InvalidField> {
         let bytes = self.progress.as_ref().map_or(0, |progress| progress.get().len());
         InvalidField::check_length("progress", bytes, PROGRESS_BYTES_MAX, "bytes")?;
+        InvalidField::check_length("output", self.output.len(), CHUNKS_PER_REPORT_MAX, "items")?;
+        if let Some((index, chunk)) = self.output.iter().enumerate().max_by_key(|it| it.1.get().len()) {
+            let field = format!("output[{index}]");
+            InvalidField::check_length(&field, chunk.get().len(), CHUNK_BYTES_MAX, "bytes")?;
+            if self.output_offset.is_none() {
+                let rule = "is required with `output`: the number of chunks that this lease has sent before";
+                return Err(InvalidField::new("output_offset", rule));
+            }
+        }
+        self.steps.truncate(OPEN_STEPS_MAX);
+        for (index, step) in self.steps.iter_mut().enumerate() {
+            step.check().map_err(|invalid| invalid.within(format_args!("steps[{index}]")))?;
+        }
         self.truncate_log();
         Ok(self)
     }
@@ -70,7 +127,7 @@ mod tests {
     use super::*;
 
     fn truncated(log: Vec<String>) -> Vec<String> {
-        Report { progress: None, log }.check().expect("logs of any length are valid").log
+        Report { log, ..Report::default() }.check().expect("logs of any length are valid").log
     }
 
     #[test]
@@ -87,7 +144,7 @@ mod tests {
     #[test]
     fn long_progress_is_rejected() {
         let progress = crate::raw_json(&"x".repeat(PROGRESS_BYTES_MAX)).ok();
-        let error = Report { progress, log: Vec::new() }.check().expect_err("too long");
+        let error = Report { progress, ..Report::default() }.check().expect_err("too long");
         assert_eq!(error.to_string(), "`progress` must have at most 1024 bytes, not 1026");
     }
 }

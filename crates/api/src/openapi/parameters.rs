@@ -193,6 +193,20 @@ pub(super) struct EventsHeaders {
 }
 
 #[derive(Deserialize, JsonSchema)]
+pub(super) struct SignalQuery {
+    /// Adds the name of the signal and its sender to the audit log, as the dashboard does.
+    #[schemars(extend("default" = false))]
+    audit: Option<bool>,
+}
+
+#[derive(JsonSchema)]
+pub(super) struct WatchHeaders {
+    /// The id of the last event received, to resume the stream. Replaces `after`.
+    #[schemars(rename = "Last-Event-ID", regex(pattern = r"^[0-9]{1,18}(\.[0-9]{1,9})?$"))]
+    last_event_id: Option<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
 pub(super) struct LivenessQuery {
     /// The lost voters that the client knows, such as `1,3`, or `none`. The node answers when others
     /// are lost, or after 25 seconds. By default, it answers at once.

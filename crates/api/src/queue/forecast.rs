@@ -74,4 +74,8 @@ pub struct ForecastDocument {
     /// The relative error of earlier forecasts for this period: the difference between the
     /// predicted and the measured mean wait, divided by the measured one.
     pub past_error: Option<f64>,
+    /// The rules that can hold tasks back, in words. The forecast does not allow for them, so its times
+    /// are then only lower bounds, and more workers may not help. Left out if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ignores: Vec<String>,
 }

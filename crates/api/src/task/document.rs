@@ -143,6 +143,14 @@ pub struct TaskDocument {
     /// The number of its records; left out if it is 0.
     #[serde(default, skip_serializing_if = "json::is_zero")]
     pub records: u32,
+    /// The number of children that it has started, including those that ran again; left out if it is 0.
+    #[serde(default, skip_serializing_if = "json::is_zero")]
+    pub children: u32,
+    /// The number of those that have not ended; left out if it is 0.
+    #[serde(default, skip_serializing_if = "json::is_zero")]
+    pub unfinished_children: u32,
+    /// The number of the last chunk of its output; left out without one.
+    pub last_chunk: Option<u64>,
     /// The task that has started this one as its child.
     pub parent: Option<TaskId>,
     /// Set while it waits in a durable step.

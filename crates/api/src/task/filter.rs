@@ -38,6 +38,10 @@ pub struct TaskFilter {
     /// Only the task that owns this unique key. Needs `queue`.
     #[schemars(length(min = 1, max = UNIQUE_KEY_BYTES_MAX))]
     pub unique: Option<String>,
+    /// Only the children of this task. Needs format level 4.
+    pub parent: Option<TaskId>,
+    /// Only tasks that wait for this in a durable step. Needs format level 4.
+    pub waits_for: Option<Awaited>,
     /// Only tasks with all of these labels.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", with = "Labels")]
     pub labels: BTreeMap<String, String>,
@@ -70,9 +74,13 @@ pub struct TasksQuery {
     pub task_type: Option<String>,
     /// Only tasks with this key.
     pub key: Option<String>,
-    /// Only the task that owns this unique key. Needs `queue`.
+    /// Only the tasks that own this unique key in their queues.
     #[schemars(length(min = 1, max = UNIQUE_KEY_BYTES_MAX))]
     pub unique: Option<String>,
+    /// Only the children of this task.
+    pub parent: Option<TaskId>,
+    /// Only tasks that wait for this in a durable step.
+    pub waits_for: Option<Awaited>,
     /// Only tasks with all of these labels: `name=value`, separated by commas. Two commas stand for
     /// a comma within a label.
     pub labels: Option<String>,
@@ -98,6 +106,20 @@ pub struct TasksQuery {
     pub limit: Option<usize>,
     /// The `next_page_token` of the previous page.
     pub page_token: Option<String>,
+}
+
+/// The events for which a durable step can wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::EnumString)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+#[non_exhaustive]
+pub enum Awaited {
+    /// A signal.
+    Signal,
+    /// The outcomes of children.
+    Children,
+    /// Only a time.
+    Sleep,
 }
 
 /// The order in which tasks are listed.
@@ -168,8 +190,12 @@ impl TaskFilter {
         self.check_in_queue()
     }
 
-    /// Checks the filter of a request whose path names the queue.
-    pub(crate) fn check_in_queue(&self) -> Result<(), InvalidField> {
+    /// Like [`check`](Self::check), for a list or a request whose path names the queue.
+    ///
+    /// # Errors
+    /// The first invalid field.
+    #[doc(hidden)]
+    pub fn check_in_queue(&self) -> Result<(), InvalidField> {
         check_type(self.task_type.as_deref())?;
         check_optional("key", self.key.as_deref(), KEY_BYTES_MAX)?;
         check_optional("unique", self.unique.as_deref(), UNIQUE_KEY_BYTES_MAX)?;
@@ -195,6 +221,8 @@ impl From<TaskFilter> for TasksQuery {
             task_type,
             key,
             unique,
+            parent,
+            waits_for,
             error,
             failure,
             min_age_ms,
@@ -208,6 +236,8 @@ impl From<TaskFilter> for TasksQuery {
             task_type,
             key,
             unique,
+            parent,
+            waits_for,
             labels,
             error,
             failure,

@@ -13,6 +13,7 @@ mod import;
 mod options;
 mod state;
 mod waits_for;
+mod watch;
 
 use ferry_types::limits::{LABEL_VALUE_BYTES_MAX, TASKS_COUNTED_MAX};
 use ferry_types::{LeaseId, LeaseToken, Timestamp, WorkerName};
@@ -35,6 +36,7 @@ pub use import::*;
 pub use options::*;
 pub use state::*;
 pub use waits_for::*;
+pub use watch::*;
 
 /// A worker's exclusive right to run a task until a deadline.
 #[skip_serializing_none]

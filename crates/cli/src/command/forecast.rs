@@ -35,7 +35,7 @@ impl Forecast {
 fn text(forecast: &ForecastDocument) -> String {
     let variability = |value| known(value, |v| format!("variability {v:.2}"));
     let over_slo = format!("wait > {}", time(forecast.slo_ms));
-    let rows = [
+    let mut rows = vec![
         ("queue", format!("{}, observed for {}", forecast.queue, time(forecast.window_ms))),
         (
             "arrivals",
@@ -63,6 +63,10 @@ fn text(forecast: &ForecastDocument) -> String {
         ("empty in", known(forecast.time_to_empty_ms, time)),
         ("forecast error", known(forecast.past_error, percent)),
     ];
+    if !forecast.ignores.is_empty() {
+        rows.retain(|(name, _)| !["mean wait", "mean backlog", &over_slo, "empty in"].contains(name));
+        rows.push(("waiting times", format!("not known; they also depend on {}", forecast.ignores.join(", and on "))));
+    }
     let width = rows.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     let line = |(name, value): &(&str, String)| format!("{name:width$}  {value}\n");
     rows.iter().map(line).collect()

@@ -15,6 +15,7 @@ mod queues;
 mod schedules;
 mod serve;
 mod tasks;
+mod types;
 mod workers;
 mod workflows;
 
@@ -30,5 +31,6 @@ pub(crate) use queues::{Queues, count_columns};
 pub(crate) use schedules::Schedules;
 pub(crate) use serve::{Serve, load_config};
 pub(crate) use tasks::{Filter, Tasks};
+pub(crate) use types::Types;
 pub(crate) use workers::Workers;
 pub(crate) use workflows::Workflows;

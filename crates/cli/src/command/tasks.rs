@@ -1,11 +1,12 @@
 mod durable;
 mod tables;
+mod watch;
 
 use std::io::{self, IsTerminal};
 
 use clap::{ArgGroup, Args, Subcommand};
 use ferry_api::{
-    ChangeTaskRequest, ChangeTasksRequest, Code, TaskAction, TaskDocument, TaskFilter, TaskOrder,
+    Awaited, ChangeTaskRequest, ChangeTasksRequest, Code, TaskAction, TaskDocument, TaskFilter, TaskOrder,
     TaskState, TasksQuery, error_text,
 };
 use ferry_client::{Client, Error, Request};
@@ -26,6 +27,7 @@ use tables::{history_table, table};
   ferry tasks --queue mail --state dead --newest
   ferry tasks --state leased --older-than 10m
   ferry tasks show t42
+  ferry tasks watch t42
   ferry tasks history t42
   ferry tasks set t42 --priority 9 --delay 0s
   ferry tasks signal t42 approved true
@@ -77,9 +79,15 @@ pub(crate) struct Filter {
     /// Only tasks with this key
     #[arg(long)]
     key: Option<String>,
-    /// Only the task that owns this unique key
-    #[arg(long, value_name = "KEY", requires = "queue")]
+    /// Only the task that owns this unique key; a change also needs --queue
+    #[arg(long, value_name = "KEY")]
     unique: Option<String>,
+    /// Only the children of this task
+    #[arg(long, value_name = "TASK")]
+    parent: Option<TaskId>,
+    /// Only tasks that wait for this in a durable step: signal, children or sleep
+    #[arg(long, value_name = "EVENT", value_parser = |text: &str| text.parse::<Awaited>().or(Err("must be signal, children or sleep")))]
+    waits_for: Option<Awaited>,
     /// Only tasks with this label; repeatable
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = arguments::label)]
     labels: Vec<(String, String)>,
@@ -106,6 +114,9 @@ enum Action {
         /// Task id
         task: TaskId,
     },
+    /// Follow a task until its end: its output goes to stdout, its state, progress and steps to stderr.
+    /// Fails unless the task succeeds
+    Watch(watch::Watch),
     /// Show all durable steps of a task on a time line
     Steps {
         /// Task id
@@ -204,6 +215,7 @@ impl Tasks {
             Some(Action::Steps { task } | Action::Records { task }) => {
                 durable::print_records(&client, global, task).await
             }
+            Some(Action::Watch(watch)) => watch.run(&client, global).await,
             Some(Action::Signal(signal)) => signal.run(&client, global).await,
             Some(Action::Set(set)) => {
                 let request = ChangeTaskRequest {
@@ -262,6 +274,8 @@ impl Filter {
             task_type,
             key,
             unique,
+            parent,
+            waits_for,
             labels,
             error,
             failure,
@@ -275,6 +289,8 @@ impl Filter {
             task_type,
             key,
             unique,
+            parent,
+            waits_for,
             labels: labels.into_iter().collect(),
             error,
             failure,

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use ferry_api::{
     AddNode, ApiKeyDocument, ApiKeyList, ApiKeySettings, AuditList, ClusterStatus, Digest,
-    Heartbeat, HistoryDocument, HistoryQuery, PageQuery, SetTime, StoredBackup, TransferLeader,
+    Heartbeat, HistoryDocument, HistoryQuery, PageQuery, SetTime, StoredBackup, TransferLeader, TypeList, TypesQuery,
     WorkerDocument, WorkerList, WorkerSettings, routes,
 };
 use ferry_types::{ApiKeyName, NodeId, QueueName, WorkerName};
@@ -88,6 +88,12 @@ impl Client {
             Some(queue) => self.call(routes::GET_QUEUE_HISTORY, Some(queue.as_str())),
             None => self.call(routes::GET_HISTORY, None),
         };
+        self.request(Call { query: query_pairs(query), retry: Retry::Always, ..call })
+    }
+
+    /// Lists the rate, failures and times of each task type, as the node that answers has measured them.
+    pub fn types(&self, query: &TypesQuery) -> Request<TypeList> {
+        let call = self.call(routes::LIST_TYPES, None);
         self.request(Call { query: query_pairs(query), retry: Retry::Always, ..call })
     }
 

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use ferry_api::{
-    FailedTask, FailureTask, NewTask, OnDependencyFailure, Report, ReportDocument, TaskDocument,
+    Chunk, WatchEvent, FailedTask, FailureTask, NewTask, OnDependencyFailure, Report, ReportDocument, TaskDocument,
     TaskState,
 };
 use ferry_types::limits::FAILURE_SUFFIX;
-use ferry_types::{QueueName, TaskId, Timestamp, WorkflowId};
+use ferry_types::{LeaseToken, QueueName, TaskId, Timestamp, WorkflowId};
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -34,6 +34,7 @@ pub(super) struct Records {
     pub(super) memory: Mutex<Memory>,
     pub(super) tasks: Mutex<BTreeMap<TaskId, TaskDocument>>,
     workflow_handlers: Mutex<BTreeMap<WorkflowId, FailureTask>>,
+    output: Mutex<BTreeMap<TaskId, Vec<Chunk>>>,
 }
 
 impl<S: Clone + Send + Sync + 'static> AppBuilder<S> {
@@ -83,11 +84,12 @@ impl Capture {
             tokio::task::yield_now().await;
             let (id, earlier, task) = (job.id, job.report.clone(), RunningTask::new(job));
             let ending = self.app.clone().attempt(task.clone(), None, call_alone).await;
-            if let Some(Report { progress, log }) = task.report_after(earlier.as_ref()) {
+            if let Some(Report { progress, log, .. }) = task.report_after(earlier.as_ref()) {
                 let at = lock(&self.records.memory).now;
                 let report = Some(ReportDocument { attempt: 1, at, progress, log });
                 lock(&self.records.tasks).entry(id).and_modify(|job| job.report = report);
             }
+            self.records.keep_output(&task);
             if let Some(request) = task.take_start_over() {
                 self.records.start_over(id, request);
                 continue;
@@ -107,6 +109,29 @@ impl Capture {
 }
 
 impl Records {
+    fn keep_output(&self, task: &RunningTask) {
+        let token = task.lease.as_ref().map_or(LeaseToken::new(0), |lease| lease.token);
+        let mut output = lock(&self.output);
+        let chunks = output.entry(task.id).or_default();
+        for value in task.live().take_chunks() {
+            chunks.push(Chunk::new(chunks.len() as u64 + 1, task.attempt, token, value));
+        }
+    }
+
+    /// Returns the output of a job so far, and its state.
+    pub(super) fn events(&self, id: TaskId) -> impl Iterator<Item = WatchEvent> {
+        let chunks = lock(&self.output).get(&id).cloned().unwrap_or_default();
+        let mut last = WatchEvent::default();
+        last.task = self.get(id).ok().map(Box::new);
+        (last.removed, last.end) = (last.task.is_none(), true);
+        let event = |chunk| {
+            let mut event = WatchEvent::default();
+            event.chunk = Some(chunk);
+            event
+        };
+        chunks.into_iter().map(event).chain([last])
+    }
+
     /// Returns the id of the last task.
     pub(super) fn add(&self, plan: Plan) -> TaskId {
         let mut tasks = lock(&self.tasks);

@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 
 use super::errors::invalid;
 use super::{App, JobError};
-use crate::Error;
+use crate::{Error, Watch};
 use crate::unset::parse_value;
 
 /// Time between looks at a workflow that may stall.
@@ -61,6 +61,15 @@ impl<O> Job<O> {
         match &self.app.records {
             Some(records) => records.get(self.id),
             None => self.app.client.task_result(self.id, Duration::ZERO).await,
+        }
+    }
+
+    /// Follows the state, progress, steps, output and result of the job.
+    pub fn watch(&self) -> Watch {
+        let watch = self.app.client.watch(self.id);
+        match &self.app.records {
+            Some(records) => watch.with_events(records.events(self.id)),
+            None => watch,
         }
     }
 

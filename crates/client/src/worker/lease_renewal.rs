@@ -39,20 +39,25 @@ pub(super) async fn run(
 ) -> Option<Outcome> {
     let lease = task.lease.as_ref()?;
     let mut limit = later_time_limit(task).map(|length| Limit { length, start: Instant::now() });
+    let must_stop = || {
+        task.note_cancellation();
+        !task.outlasts_cancellation()
+    };
+    // The handler of the cancellation starts once the lease is settled.
+    let after_loss = || (task.on_cancel && task.was_cancelled()).then_some(Outcome::Released);
     let mut outcome = tokio::select! {
         // Handlers that finish at once need no timers.
         biased;
         outcome = work => outcome,
-        () = renew_until_lost(client, task, lease, &mut limit) => {
-            // The handler of the cancellation starts once the lease is settled.
-            return (task.on_cancel && task.was_cancelled()).then_some(Outcome::Released);
-        }
+        () = task.live().keep_sending(client, lease.id, must_stop) => return after_loss(),
+        () = renew_until_lost(client, task, lease, &mut limit) => return after_loss(),
     };
     if limit.is_some_and(|limit| limit.start.elapsed() > limit.length) {
         let error = Some("time limit exceeded".into());
         outcome = Outcome::Failed(NackRequest { error, ..NackRequest::default() });
     }
-    Some(outcome.with_report(task.whole_report(client).await))
+    let has_failed = matches!(outcome, Outcome::Failed(_));
+    Some(outcome.with_report(task.live().add_to(task.whole_report(client).await, client, has_failed)))
 }
 
 async fn renew_until_lost(

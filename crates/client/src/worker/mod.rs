@@ -19,6 +19,7 @@ mod assignment_stream;
 mod dequeues;
 mod input;
 mod lease_renewal;
+mod live;
 mod main_loop;
 mod missing_queues;
 mod prefetch;
@@ -48,6 +49,7 @@ use queue_survey::QueueSurvey;
 pub(crate) use registration::Registration;
 
 pub use running_task::RunningTask;
+pub(crate) use running_task::checked_chunk;
 pub(crate) use running_task::bounded_millis;
 pub(crate) use settling::check_result;
 
@@ -258,21 +260,21 @@ impl Worker {
         };
         let outcome = outcome.within_limits();
         self.report(Event::Handled(&task, &outcome));
-        if matches!(outcome, Outcome::Released)
-            && let Some(request) = task.take_start_over()
-        {
-            return Box::pin(self.start_over(lease, request)).await;
+        if matches!(outcome, Outcome::Released) {
+            // A release cannot carry the report, which people look at while the task waits.
+            let is_wait = task.release().wake.is_some();
+            let report = if is_wait { task.whole_report(&self.client).await } else { None };
+            if let report @ Some(_) = task.live().add_to(report, &self.client, false) {
+                let request = ExtendRequest { report, ..ExtendRequest::default() };
+                let _ = self.client.extend(lease, &request).timeout(REPORT_TIMEOUT).await;
+            }
+            if let Some(request) = task.take_start_over() {
+                return Box::pin(self.start_over(lease, request)).await;
+            }
         }
         let mut action = outcome.into();
         if let Action::Release(release) = &mut action {
             *release = *task.release();
-            // A release cannot carry the report, which people look at while the task waits.
-            if release.wake.is_some()
-                && let report @ Some(_) = task.whole_report(&self.client).await
-            {
-                let request = ExtendRequest { report, ..ExtendRequest::default() };
-                let _ = self.client.extend(lease, &request).timeout(REPORT_TIMEOUT).await;
-            }
             // A task that waits for nothing keeps its place and its key.
             release.wake.take_if(|it| release.delay_ms == 0 && *it == Wake::default());
         }

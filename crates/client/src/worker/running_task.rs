@@ -6,10 +6,12 @@ use std::time::Duration;
 use ferry_api::{
     NackRequest, ReleaseRequest, Report, ReportDocument, StartOver, TaskDocument, Wake,
 };
-use ferry_types::limits::DELAY_MAX;
+use ferry_types::limits::{CHUNK_BYTES_MAX, DELAY_MAX};
 use serde::Serialize;
+use serde_json::value::RawValue;
 use tokio::sync::{OnceCell, watch};
 
+use super::live::Live;
 use super::{Outcome, REPORT_TIMEOUT};
 use crate::{Client, Error};
 
@@ -29,6 +31,7 @@ struct End {
     earlier_report: OnceCell<Option<ReportDocument>>,
     is_cancelled: AtomicBool,
     has_running_step: AtomicBool,
+    live: Live,
 }
 
 impl RunningTask {
@@ -44,10 +47,29 @@ impl RunningTask {
     pub fn progress<T: Serialize + ?Sized>(&self, progress: &T) -> Result<(), Error> {
         let progress = ferry_api::raw_json(progress)
             .map_err(|error| Error::Invalid(format!("the progress has no JSON form: {error}")))?;
-        let checked = Report { progress: Some(progress), log: Vec::new() }.check();
+        let checked = Report { progress: Some(progress), ..Report::default() }.check();
         let progress = checked.map_err(|error| Error::Invalid(error.to_string()))?.progress;
         self.report.send_modify(|report| report.progress = progress);
         Ok(())
+    }
+
+    /// Adds a chunk to the output of the task: any value whose JSON has up to 64 KiB.
+    /// [`Client::watch`] returns it. All nodes need format level 4, or the chunk is dropped.
+    ///
+    /// # Errors
+    /// `Invalid` if the value has no JSON form or is too large.
+    pub fn emit<T: Serialize + ?Sized>(&self, chunk: &T) -> Result<(), Error> {
+        checked_chunk(chunk).map(|chunk| self.live().emit(chunk))
+    }
+
+    /// Passes on the output and the steps in the report of a process that has run the task.
+    #[doc(hidden)]
+    pub fn adopt_output(&self, report: Report) {
+        self.live().adopt(report);
+    }
+
+    pub(crate) fn live(&self) -> &Live {
+        &self.end.live
     }
 
     /// Adds a line to the log. Only the newest 100 lines and 8 KiB are kept.
@@ -171,6 +193,18 @@ impl Deref for RunningTask {
 
     fn deref(&self) -> &TaskDocument {
         &self.document
+    }
+}
+
+pub(crate) fn checked_chunk<T: Serialize + ?Sized>(chunk: &T) -> Result<Box<RawValue>, Error> {
+    let invalid = |error: &dyn std::fmt::Display| Error::Invalid(format!("the chunk cannot be stored: {error}"));
+    let chunk = ferry_api::raw_json(chunk).map_err(|error| invalid(&error))?;
+    // The request adds up to six levels.
+    let nested = format!("[[[[[[{chunk}]]]]]]");
+    ferry_api::payload_check::check(nested.as_bytes()).map_err(|error| invalid(&error.message))?;
+    match chunk.get().len() {
+        ..=CHUNK_BYTES_MAX => Ok(chunk),
+        bytes => Err(invalid(&format!("it has {bytes} bytes as JSON, and the limit is 64 KiB"))),
     }
 }
 

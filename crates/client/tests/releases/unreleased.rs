@@ -2,15 +2,17 @@
 
 use ferry_client::api::routes::{self, Route};
 use ferry_client::api::{Code, MoveList, MoveStatus};
-use ferry_client::api::{RecordList, Settled, StartOver, TaskDocument};
+use ferry_client::api::{RecordList, Settled, StartOver, TaskDocument, TypeList, TypesQuery};
 use ferry_client::tasks::{AppBuilder, Options, RecordedRun, StepRetry};
 use ferry_client::types::{LeaseId, QueueName, TaskId, Timestamp};
-use ferry_client::{Client, Request};
+use ferry_client::{Client, Request, Watch};
 
 type Builder = AppBuilder<()>;
 
 constants! {
-    Route => { routes::LIST_MOVES }
+    Route => {
+        routes::LIST_MOVES, routes::WATCH_TASK, routes::LIST_TYPES, routes::GET_TYPE_HISTORY, routes::GET_PERMISSIONS
+    }
 }
 
 fields! {
@@ -29,6 +31,7 @@ methods! {
         start_over(&Client, LeaseId, StartOver) -> Request<Settled>;
         failed_records(&Client, LeaseId) -> Request<RecordList>;
     }
+    Client { watch(&Client, TaskId) -> Watch; types(&Client, &TypesQuery) -> Request<TypeList>; }
     Options { on_cancel(Options, bool) -> Options; }
     Client { format_level(&Client) -> Option<u32>; }
     Builder { share_options(Builder, bool) -> Builder; }

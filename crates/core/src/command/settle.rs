@@ -1,6 +1,6 @@
 use bytes::Bytes;
 
-use super::{Record, Wake};
+use super::{NewOutput, Record, Wake};
 
 /// Settles leases, independently of each other.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -33,6 +33,19 @@ impl Settlement {
         if let Some(Action::Extend(extend)) = &self.action { &extend.records } else { &[] }
     }
 
+    /// Removes the report, except for the number of its chunks.
+    pub fn drop_report(&mut self) {
+        let output = self.report.take().and_then(|report| report.output);
+        self.report = output.map(|mut output| {
+            output.drop_content();
+            Box::new(Report { output: Some(output), ..Report::default() })
+        });
+    }
+
+    pub(crate) fn has_output(&self) -> bool {
+        self.report.as_ref().is_some_and(|report| report.output.is_some())
+    }
+
     pub(crate) const fn is_late_change(&self) -> bool {
         matches!(
             self.action,
@@ -53,6 +66,16 @@ pub struct Report {
     /// Last lines of the log.
     #[prost(string, repeated, tag = "2")]
     pub log: Vec<String>,
+    /// Never stored with the report.
+    #[prost(message, optional, boxed, tag = "3")]
+    pub output: Option<Box<NewOutput>>,
+}
+
+impl Report {
+    /// Returns true if it leaves the stored progress and log as they are.
+    pub(crate) fn has_only_output(&self) -> bool {
+        self.output.is_some() && self.progress.is_empty() && self.log.is_empty()
+    }
 }
 
 /// The four ways to settle a lease.

@@ -175,9 +175,27 @@ pub struct TaskFilter {
     /// Selects only tasks whose queue, type and last error belong to this group of failures.
     #[prost(fixed64, optional, tag = "10")]
     pub failure: Option<u64>,
-    /// Selects only the task of `queue` that owns this unique key.
+    /// Selects only the owners of this unique key. In a command, it needs `queue`.
     #[prost(string, optional, tag = "11")]
     pub unique: Option<String>,
+    /// Selects only the children of this task.
+    #[prost(uint64, optional, tag = "12")]
+    pub parent: Option<u64>,
+    /// Selects only tasks that wait for this in a durable step.
+    #[prost(enumeration = "Awaited", optional, tag = "13")]
+    pub waits_for: Option<i32>,
+}
+
+/// The events that can end the wait of a durable step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
+#[repr(i32)]
+pub enum Awaited {
+    /// Only its time.
+    Sleep = 0,
+    /// A signal.
+    Signal = 1,
+    /// The outcomes of children.
+    Children = 2,
 }
 
 impl TaskFilter {

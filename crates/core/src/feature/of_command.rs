@@ -21,6 +21,7 @@ impl Command {
 
     /// Removes the parts of new records that need [`Feature::RecordDetails`], unless `level` returns
     /// one that has it. A record that makes others void keeps them, because older nodes would ignore it.
+    /// Likewise removes the output of reports.
     pub fn fit_records_to(&mut self, level: impl Fn() -> u32) {
         let fit = |record: &mut Record| {
             if has_details(record)
@@ -36,6 +37,10 @@ impl Command {
         | Self::Settle(Settle { items }) = self
         {
             for item in items {
+                if item.has_output() && level() < Feature::Output.level() {
+                    item.report.take_if(|report| report.has_only_output());
+                    item.report.iter_mut().for_each(|report| report.output = None);
+                }
                 if let Some(Action::Extend(extend)) = &mut item.action {
                     extend.records.iter_mut().for_each(fit);
                 }
@@ -82,6 +87,16 @@ impl Command {
                 if items.iter().any(has_nack_options) =>
             {
                 Some(Feature::NackOptions)
+            }
+            Self::Dequeue(Dequeue { settle: items, .. }) | Self::Settle(Settle { items })
+                if items.iter().any(Settlement::has_output) =>
+            {
+                Some(Feature::Output)
+            }
+            Self::ChangeTasks(change)
+                if change.filter.parent.is_some() || change.filter.waits_for.is_some() =>
+            {
+                Some(Feature::DurableFilters)
             }
             Self::Dequeue(dequeue) if dequeue.ahead => Some(Feature::LeasesAhead),
             Self::Dequeue(Dequeue { settle: items, .. }) | Self::Settle(Settle { items })

@@ -2,6 +2,7 @@
 
 mod records;
 mod schedules;
+mod types;
 mod workflows;
 
 use std::cmp::Reverse;

@@ -69,12 +69,21 @@ impl Machine {
             };
             sets.push(set);
         }
-        let is_selected = |state: &&StateName| filter.state.is_none_or(|id| id == **state as i32);
+        let is_selected = |state: &&StateName| {
+            filter.state.is_none_or(|id| id == **state as i32)
+                && (filter.waits_for.is_none() || **state == StateName::Scheduled)
+        };
+        // Children are younger than their parent.
+        let parent = filter.parent.map(TaskId::new);
+        let after = if direction == Direction::Ascending { after.max(parent) } else { after };
         let states: Vec<StateName> = states.iter().filter(is_selected).copied().collect();
 
         let mut found = Found::default();
         let (mut steps, conditions) = (0, 1 + sets.len() as u64);
         for number in self.blocks(&sets, after.map(Bitmap64::number), direction) {
+            if parent.is_some_and(|parent| number < Bitmap64::number(parent)) {
+                break;
+            }
             let mut all = self.tasks.table().block(number, &states);
             if needs_error {
                 all = all.and(self.tasks.table().with_errors(number));
@@ -177,17 +186,20 @@ impl Machine {
         Some(failure_id(task.died_in()?, task.task_type().unwrap_or_default(), &line))
     }
 
-    /// Returns a set with the task that owns a unique key, if the queue has it.
+    /// Returns the tasks that own a unique key, in one queue or in all.
     fn owner_of(&self, queue: Option<&str>, key: &str) -> IdSet {
-        let queue = queue.and_then(|name| self.queues.get(self.queues.number(name)?));
+        let named = queue.and_then(|name| self.queues.get(self.queues.number(name)?));
+        let all = queue.is_none().then(|| self.queues.active().map(|(_, queue)| queue));
         let owns = |task: &Task| task.unique_until().is_none_or(|until| until > self.now());
-        let mut owner = IdSet::default();
-        if let Some(id) = queue.and_then(|it| it.last_with_unique_key(key, self.tasks.table()))
-            && self.tasks.get(id).is_some_and(owns)
-        {
-            owner.insert(id);
+        let mut owners = IdSet::default();
+        for queue in named.into_iter().chain(all.into_iter().flatten()) {
+            if let Some(id) = queue.last_with_unique_key(key, self.tasks.table())
+                && self.tasks.get(id).is_some_and(owns)
+            {
+                owners.insert(id);
+            }
         }
-        owner
+        owners
     }
 
     fn tasks_of(&self, queue: &str) -> Result<&IdSet, Rejection> {
@@ -261,6 +273,8 @@ fn matches(machine: &Machine, filter: &TaskFilter, task: &Task) -> bool {
     let since = || machine.aged(task.in_state_since()).as_millis();
     filter.worker.as_deref().is_none_or(|wanted| worker == Some(wanted))
         && filter.task_type.as_deref().is_none_or(|wanted| task.task_type() == Some(wanted))
+        && filter.parent.is_none_or(|id| task.durable().is_some_and(|it| it.parent == id))
+        && filter.waits_for.is_none_or(|_| task.awaits(filter.waits_for()))
         && filter.key.as_deref().is_none_or(|wanted| task.key() == Some(wanted))
         && filter
             .labels

@@ -1,6 +1,6 @@
 //! The parts of a task row that describe its earlier queues and leases.
 
-use super::{Life, SpilledError};
+use super::{Life, Output, SpilledError};
 use crate::command::{OnLoss, Unique};
 
 /// The past of a task in other queues.
@@ -87,4 +87,7 @@ pub struct PastLeases {
     /// The unique key that a child has given up at its death. Its revival takes it back.
     #[prost(message, optional, boxed, tag = "10")]
     pub unique: Option<Box<Unique>>,
+    /// Set if a lease has reported output or open steps.
+    #[prost(message, optional, tag = "11")]
+    pub output: Option<Output>,
 }

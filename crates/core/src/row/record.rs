@@ -218,11 +218,26 @@ pub struct LeftoverRow {
     /// Number of the first of these records.
     #[prost(uint32, tag = "3")]
     pub first: u32,
+    /// True if these are slots of its output instead.
+    #[prost(bool, tag = "4")]
+    pub is_output: bool,
 }
 
+/// The kind of a leftover, and the id of its task.
+pub type LeftoverKey = (u8, u64);
+
 impl LeftoverRow {
+    pub const CHILDREN: u8 = 0;
+    pub const RECORDS: u8 = 1;
+    pub const OUTPUT: u8 = 2;
+
     /// Returns its position among all such rows. Cancellations come before deletions.
-    pub const fn key(&self) -> (bool, u64) {
-        (self.records > 0, self.task)
+    pub const fn key(&self) -> LeftoverKey {
+        let kind = match (self.records, self.is_output) {
+            (0, _) => Self::CHILDREN,
+            (_, false) => Self::RECORDS,
+            (_, true) => Self::OUTPUT,
+        };
+        (kind, self.task)
     }
 }

@@ -7,7 +7,7 @@ use ferry_types::{
 
 use crate::command::{FailedTask, Requirements, TaskOptions};
 use crate::footprint::{clear_lists, lists_bytes};
-use crate::row::{Durable, ErrorKey, Moved, TaskRow};
+use crate::row::{Durable, ErrorKey, Moved, Output, TaskRow};
 use crate::state::StateName;
 
 /// A task without its payload, result, report and history. The fields are described in [`TaskRow`].
@@ -35,6 +35,7 @@ pub struct TaskView {
     /// Number of the records that count.
     pub records: u32,
     pub durable: Option<Box<Durable>>,
+    pub output: Option<Output>,
     /// True if the task is leased, and dead if this attempt fails.
     pub is_last_attempt: bool,
     /// Leases with lower tokens had another payload.
@@ -95,6 +96,7 @@ impl TaskView {
             failed: row.failed,
             records: row.durable.as_ref().map_or(0, |it| it.records - life.ignored),
             durable: row.durable,
+            output: row.past_leases.as_ref().and_then(|past| past.output),
             is_last_attempt: false,
             payload_token: row.past_leases.map_or(0, |past| past.payload_token),
             finished_at: row.finished_at_ms.map(Timestamp::from_millis),

@@ -2,19 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use ferry_api::TaskDocument;
+use ferry_api::{QueueDocument, TaskDocument};
 use ferry_api::headers::FERRY_TIMEOUT_MS;
 use futures::future::join_all;
-use http::Uri;
+use http::{StatusCode, Uri};
 use minijinja::value::Serde;
 use minijinja::{Value, context};
 
-use super::tasks::{dead_step, search, similar, timeline};
-use super::{Kind, PAGES, Page, Read};
+use super::family::{step, timeline};
+use super::tasks::{dead_step, search, similar};
+use super::{Kind, PAGES, Page, QUEUES, Read};
 use crate::format::encode;
 use crate::forms::base;
 use crate::response::{self, Problem};
-use crate::{Api, queues};
+use crate::{Api, permissions, queues};
 
 pub(super) type Query = BTreeMap<String, String>;
 
@@ -63,6 +64,7 @@ impl<'a> Target<'a> {
         Ok(context! {
             path => self.path,
             here => here,
+            user => permissions::read(api).await,
             query => Value::from(Serde(&query)),
             ..Value::from(data)
         })
@@ -75,6 +77,8 @@ impl<'a> Target<'a> {
             Kind::Leader => prefer_leader(&path, api).await?,
             Kind::Similar => similar(&path, api).await?,
             Kind::Timeline => timeline(&path, api).await?,
+            Kind::Step => step(&path, query, api).await?,
+            Kind::History => history(&path, api).await?,
             Kind::DeadStep => dead_step(&path, api).await?,
             Kind::Queues => {
                 let name = query.get("name").map_or("", |name| name.trim());
@@ -102,6 +106,19 @@ impl<'a> Target<'a> {
         }
         path
     }
+}
+
+async fn history(path: &str, api: Api<'_>) -> Result<Value, Problem> {
+    let mut response = api(response::get(path)?).await;
+    if response.status() == StatusCode::FORBIDDEN {
+        let all = queues::read(QUEUES.path, api).await?;
+        let rate = |queue: &QueueDocument| queue.rates.as_ref().map_or(0.0, |it| it.ack_per_second);
+        if let Some(busiest) = all.iter().max_by(|one, other| rate(one).total_cmp(&rate(other))) {
+            let path = path.replacen("/v1", &format!("/v1/queues/{}", busiest.queue), 1);
+            response = api(response::get(&path)?).await;
+        }
+    }
+    Ok(response::json(&response)?.body)
 }
 
 /// Asks the leader, and this node if the leader does not answer soon.

@@ -10,11 +10,7 @@ use super::target::Query;
 use crate::format::encode;
 use crate::response::{self, Problem};
 use crate::search::terms::Filter;
-use crate::timeline::Timeline;
 use crate::{Api, queues};
-
-/// Number of durable steps that the page of a task shows.
-const ROWS_MAX: usize = 100;
 
 /// Lists the tasks that match. A mistake in the terms is a part of the result, so that the page can
 /// show it beside the search field.
@@ -44,6 +40,7 @@ pub(super) async fn search(path: &str, query: &Query, api: Api<'_>) -> Result<Va
     Ok(context! {
         text => filter.to_text(),
         state => filter.get("state"),
+        queue => filter.get("queue"),
         change => filter.to_json(),
         queue_counts,
         order,
@@ -73,17 +70,6 @@ pub(super) async fn similar(path: &str, api: Api<'_>) -> Result<Value, Problem> 
     // Only the counts are needed. No blocked task has failed, so the list is empty.
     let path = format!("/v1/tasks?{filter}&state=blocked&limit=1&counts=true&consistency=stale");
     Ok(response::json(&api(response::get(&path)?).await)?.body)
-}
-
-/// Returns the durable steps of the task at `path`.
-pub(super) async fn timeline(path: &str, api: Api<'_>) -> Result<Value, Problem> {
-    let task: TaskDocument = response::document(&api(response::get(path)?).await)?;
-    if task.records == 0 {
-        return Ok(Value::UNDEFINED);
-    }
-    let request = response::get(&format!("/v1/tasks/{}/records?consistency=stale", task.id))?;
-    let records = response::document(&api(request).await)?;
-    Ok(Serde(Timeline::new(&task, &records, ROWS_MAX)).into())
 }
 
 /// Returns the first dead task of the workflow at `path`.

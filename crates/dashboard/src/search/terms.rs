@@ -10,11 +10,14 @@ use serde_json::{Value, json};
 use crate::format::encode;
 
 /// The names of the terms, with the parameter of `GET /v1/tasks` that each of them sets.
-const TERMS: [(&str, &str); 11] = [
+const TERMS: [(&str, &str); 14] = [
     ("queue", "queue"),
     ("state", "state"),
     ("type", "type"),
     ("key", "key"),
+    ("unique", "unique"),
+    ("parent", "parent"),
+    ("waits", "waits_for"),
     ("worker", "worker"),
     ("label", "labels"),
     ("error", "error"),
@@ -111,6 +114,7 @@ impl Filter {
         let field = |(name, value): (&&str, &String)| {
             let value = match *name {
                 "payload" => return None,
+                "unique" if self.get("queue").is_none() => return None,
                 "labels" => json!(parse_labels(value).ok()?),
                 "min_age_ms" | "max_age_ms" => json!(value.parse::<u64>().ok()?),
                 _ => json!(value),

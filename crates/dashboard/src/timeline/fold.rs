@@ -83,12 +83,14 @@ impl<'a> Records<'a> {
     pub(super) fn rows(&self) -> Vec<Row> {
         let (mut rows, mut taken) = (BTreeMap::new(), BTreeSet::new());
         for ((method, ..), group) in &self.groups {
-            let row = match method {
+            let mut row = match method {
                 Method::Run => self.run(group),
                 Method::Sleep => self.sleep(&self.all[group[0]]),
                 Method::Wait => self.wait(group, &mut taken),
                 Method::Call => self.call(group),
             };
+            row.records.splice(..0, group.iter().copied());
+            row.failed_tries = self.of_kind(group, RecordKind::Sleep).count();
             rows.insert(group[0], row);
         }
         for at in self
@@ -98,7 +100,8 @@ impl<'a> Records<'a> {
         {
             let signal = &self.all[*at];
             let row = row("signal", signal, "unused", signal.at);
-            rows.insert(*at, Row { detail: value(signal), duration: String::new(), ..row });
+            let (detail, records) = (value(signal), vec![*at]);
+            rows.insert(*at, Row { detail, records, duration: String::new(), ..row });
         }
         rows.into_values().collect()
     }
@@ -160,7 +163,7 @@ impl<'a> Records<'a> {
             (None, value) if value == "{}" => ("timed out", String::new()),
             (_, value) => ("ended", value),
         };
-        Row { detail, ..row("wait", first, state, decision.at) }
+        Row { detail, records: Vec::from_iter(signal.copied()), ..row("wait", first, state, decision.at) }
     }
 
     fn open_wait(&self, record: &RecordDocument) -> Row {
@@ -213,9 +216,10 @@ impl<'a> Records<'a> {
                 Row { awaited, ..self.open("call", first) }
             }
         };
+        let records = children.iter().filter_map(|child| self.outcomes.get(&child.2?.child?).copied()).collect();
         let mut ids = children.iter().filter_map(|child| child.1);
         let children = ids.by_ref().take(LISTED_MAX).collect();
-        Row { detail, children, more_children: ids.count(), ..row }
+        Row { detail, records, children, more_children: ids.count(), ..row }
     }
 
     /// Returns the children of a call with their outcomes, in the order of their states.
@@ -280,18 +284,18 @@ fn run(record: &RecordDocument) -> Row {
 
 fn row(method: &'static str, first: &RecordDocument, state: &'static str, end: Timestamp) -> Row {
     let step = first.step();
-    let name = match &step {
-        None => first.name.clone(),
-        Some((name, 0)) => name.clone(),
-        Some((name, earlier)) => format!("{name} #{}", u64::from(*earlier) + 1),
-    };
+    let name = step.as_ref().map_or_else(|| first.name.clone(), |(name, earlier)| title(name, *earlier));
     let (duration, times) = (between(first.at, end), [first.at, end.max(first.at)]);
     Row { method, name, step, state, duration, times, ..Row::default() }
 }
 
+/// Returns the name of a step, with a number from its second use on.
+pub(super) fn title(name: &str, earlier: u32) -> String {
+    if earlier == 0 { name.into() } else { format!("{name} #{}", u64::from(earlier) + 1) }
+}
+
 fn error(record: &RecordDocument) -> Option<String> {
-    let (kind, message): (String, String) = (record.field("type")?, record.field("message")?);
-    Some(format::error_line(&format!("{kind}: {message}")))
+    record.error_of_step().as_deref().map(format::error_line)
 }
 
 /// Returns the end of a sleep, or the timeout of a wait.
@@ -299,7 +303,7 @@ fn deadline(record: &RecordDocument) -> Option<Timestamp> {
     Some(record.at + Duration::from_millis(record.field("ms")?).min(DELAY_MAX))
 }
 
-fn between(start: Timestamp, end: Timestamp) -> String {
+pub(super) fn between(start: Timestamp, end: Timestamp) -> String {
     format::duration(millis(start, end))
 }
 

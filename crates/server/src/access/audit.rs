@@ -96,6 +96,9 @@ fn stored_body(services: &Services, request: &ApiRequest, command: &Command) -> 
             let cancels: Vec<_> = cancels.collect();
             (!cancels.is_empty()).then(|| json!({ "operations": cancels }).to_string())
         }
+        // Applications send too many signals for the log. Their values are like payloads.
+        Command::Signal(signal) => (request.query.get("audit") == Some("true"))
+            .then(|| json!({ "name": signal.name }).to_string()),
         Command::PutWorker(put) => if_other_key(&put.worker),
         Command::DrainWorker(drain) => if_other_key(&drain.worker),
         Command::DeleteWorker(delete) => if_other_key(&delete.worker),
@@ -103,7 +106,6 @@ fn stored_body(services: &Services, request: &ApiRequest, command: &Command) -> 
         | Command::SubmitWorkflow(_)
         | Command::Dequeue(_)
         | Command::Settle(_)
-        | Command::Signal(_)
         | Command::StartChildren(_)
         | Command::RetryChildren(_)
         | Command::StartOver(_)

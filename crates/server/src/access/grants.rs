@@ -1,4 +1,4 @@
-use ferry_api::Code;
+use ferry_api::{Code, Permissions};
 use ferry_api::routes::Access;
 use ferry_core::command::TaskFilter;
 use ferry_core::{ApiKeyView, Death, Machine, WorkerView};
@@ -37,6 +37,15 @@ impl<'a> Grants<'a> {
     /// Returns the name under which the caller registers workers. Empty if it has all permissions.
     pub(crate) fn owner(&self) -> &'a str {
         self.api_key.map_or("", |api_key| api_key.name)
+    }
+
+    pub(crate) fn document(&self) -> Permissions {
+        let mut all = Permissions::default();
+        all.admin = self.api_key.is_none();
+        let of = |permission| self.api_key.map(|it| patterns(&it, permission).to_vec()).unwrap_or_default();
+        (all.produce, all.consume) = (of(Permission::Produce), of(Permission::Consume));
+        (all.manage, all.read) = (of(Permission::Manage), of(Permission::Read));
+        all
     }
 
     /// Rejects a caller that cannot use a route for any queue.

@@ -3,6 +3,7 @@
 use std::future::pending;
 
 use ferry_core::Machine;
+use ferry_types::LogIndex;
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use tokio::time::{Duration, sleep};
 
@@ -21,6 +22,36 @@ const SIGNED_BY: &str = "Signed-By ";
 enum Credential {
     Secret(Digest),
     SigningKey(String),
+}
+
+/// The caller of a stream that checks its credential before each read, and so needs no timer.
+pub(crate) struct Standing {
+    caller: Caller,
+    credential: Option<Credential>,
+}
+
+impl Standing {
+    pub(crate) fn of(request: &ApiRequest) -> Self {
+        Self { caller: request.caller.clone(), credential: Credential::of(request) }
+    }
+
+    /// Returns false once the request [`is_revoked`].
+    pub(crate) fn holds(&self, services: &Services) -> bool {
+        self.credential.as_ref().is_none_or(|it| it.is_valid(services, &self.caller, |_, _| true))
+    }
+
+    /// Like [`view`](super::view), but returns `None` for all errors.
+    pub(crate) fn view<T>(
+        &self,
+        services: &Services,
+        read: impl FnOnce(LogIndex, &Machine, &Grants<'_>) -> T,
+    ) -> Option<T> {
+        let now = self.holds(services).then(|| services.replica.now())?;
+        services.replica.view(|index, machine| {
+            let grants = Grants::find(machine, &self.caller, now).ok()?;
+            (!machine.is_unloaded()).then(|| read(index, machine, &grants))
+        })
+    }
 }
 
 /// Returns `Authorization` for the requests that a node makes after it has verified a signature.

@@ -37,6 +37,7 @@ const NOT_OFFLOADED: &[Route] = &[
     routes::FOLLOW_EVENTS,
     routes::GET_TASK,
     routes::GET_TASK_RESULT,
+    routes::WATCH_TASK,
     routes::GET_QUEUE,
     routes::GET_CLUSTER,
     routes::GET_LIVENESS,

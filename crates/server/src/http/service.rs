@@ -148,7 +148,8 @@ impl HttpService {
             self.process.metrics.writes_finished(statuses);
         }
         // Other responses are wholly in memory, which a client must not hold for long.
-        if [routes::GET_BACKUP.path, routes::FOLLOW_EVENTS.path].contains(&path.as_str()) {
+        if [routes::GET_BACKUP.path, routes::FOLLOW_EVENTS.path].contains(&path.as_str())
+ || routes::WATCH_TASK.parameter_in(&path).is_some() {
             self.activity.allow_pauses();
         }
         response

@@ -1,5 +1,4 @@
-//! Writes the text format of Prometheus. Label values are not escaped, because they are names,
-//! routes and numbers, which contain neither quotes nor backslashes.
+//! Writes the text format of Prometheus.
 
 use std::fmt::{Display, Write};
 
@@ -56,11 +55,35 @@ impl Metric<'_> {
         self.sample("", labels, value);
     }
 
+    /// Writes a histogram in seconds. `buckets` are bounds in milliseconds with their cumulative counts.
+    pub(super) fn buckets(
+        &mut self,
+        labels: &[(&str, &str)],
+        buckets: impl IntoIterator<Item = (u64, u64)>,
+        count: u64,
+        seconds: f64,
+    ) {
+        let buckets = buckets.into_iter().map(|(ms, count)| ((ms as f64 / 1_000.0).to_string(), count));
+        for (bound, count) in buckets.chain([("+Inf".to_owned(), count)]) {
+            self.sample("_bucket", &[labels, &[("le", bound.as_str())]].concat(), count);
+        }
+        self.sample("_sum", labels, seconds);
+        self.sample("_count", labels, count);
+    }
+
     /// Writes a sample whose name has a suffix, such as `_bucket`.
-    pub(super) fn sample(&mut self, suffix: &str, labels: &[(&str, &str)], value: impl Display) {
+    fn sample(&mut self, suffix: &str, labels: &[(&str, &str)], value: impl Display) {
         self.out.extend([self.name, suffix]);
         for (position, (label, key)) in labels.iter().enumerate() {
-            self.out.extend([if position == 0 { "{" } else { "," }, label, "=\"", key, "\""]);
+            self.out.extend([if position == 0 { "{" } else { "," }, label, "=\""]);
+            for character in key.chars() {
+                match character {
+                    '\n' => self.out.push_str("\\n"),
+                    '"' | '\\' => self.out.extend(['\\', character]),
+                    _ => self.out.push(character),
+                }
+            }
+            self.out.push('"');
         }
         let end = if labels.is_empty() { "" } else { "}" };
         let _ = writeln!(self.out, "{end} {value}");

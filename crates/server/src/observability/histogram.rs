@@ -26,14 +26,9 @@ impl Histogram {
         if counts.iter().all(|count| *count == 0) {
             return;
         }
-        let bounds = BOUNDS_MS.iter().map(|bound| (*bound as f64 / 1_000.0).to_string());
-        let mut total = 0;
-        for (bound, count) in bounds.chain(["+Inf".to_owned()]).zip(counts) {
-            total += count;
-            metric.sample("_bucket", &[labels, &[("le", bound.as_str())]].concat(), total);
-        }
-        metric.sample("_sum", labels, self.micros.load(Ordering::Relaxed) as f64 / 1_000_000.0);
-        metric.sample("_count", labels, total);
+        let buckets = (0..BOUNDS_MS.len()).map(|at| (BOUNDS_MS[at], counts[..=at].iter().sum()));
+        let seconds = self.micros.load(Ordering::Relaxed) as f64 / 1_000_000.0;
+        metric.buckets(labels, buckets, counts.iter().sum(), seconds);
     }
 }
 

@@ -128,6 +128,7 @@ pub(crate) fn text(process: &ProcessState) -> String {
     });
     write_queues(&mut out, &queues, services.replica.now());
     write_forecasts(&mut out, &queues, &services.replica);
+    super::type_metrics::write(&mut out, &services.replica.view(|_, machine| machine.types()));
     out.gauge("ferry_idempotency_answers", "Responses stored for idempotency keys.")
         .by("keys", [("callers", stored.0), ("forwarders", stored.1)]);
     let help = "Stored responses that were deleted early, because there were too many.";

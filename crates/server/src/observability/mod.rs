@@ -9,6 +9,7 @@ pub(crate) mod logging;
 mod memory;
 pub(crate) mod metrics;
 pub(crate) mod resources;
+mod type_metrics;
 
 pub(crate) use histogram::Histogram;
 pub(crate) use history::History;

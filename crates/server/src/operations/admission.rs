@@ -50,7 +50,7 @@ pub(super) fn reserve_space(services: &Services, command: &mut Command) -> Resul
     if demand(command) != Demand::Results {
         return Err(ApiError::out_of_space(node, &shortage));
     }
-    settlements(command).iter_mut().for_each(|item| item.report = None);
+    settlements(command).iter_mut().for_each(Settlement::drop_report);
     admit(services, command).map_err(|_| {
         keep_leases(services, settlements(command));
         ApiError::work_paused(node, &shortage)

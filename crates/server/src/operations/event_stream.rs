@@ -20,7 +20,7 @@ use crate::translate;
 /// Size above which no more events are read from disk for a chunk.
 const CHUNK_BYTES: usize = 64 << 10;
 /// Maximum time without data, so that clients and proxies do not close the stream.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
+pub(super) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// Number of streams of a client that read without pauses.
 const UNPAUSED_STREAMS: usize = 16;
 /// Length of a pause, relative to the read before it. The streams of a client read in turn, so they

@@ -19,6 +19,7 @@ mod records;
 mod sweep;
 mod task_documents;
 mod typed_command;
+mod watch;
 mod write;
 
 pub(crate) use admission::check_load;
@@ -35,6 +36,7 @@ pub(crate) use records::read_records;
 pub(crate) use sweep::{change_tasks, count_tasks, frees_unique_keys, run_in_steps};
 pub(crate) use task_documents::{existing_task_document, task_document, task_documents};
 pub(crate) use typed_command::TypedCommand;
+pub(crate) use watch::{Position, Watch, Watched};
 #[cfg(test)]
 pub(crate) use write::explain_rejection;
 pub(crate) use write::{Applied, propose, propose_correction, propose_with};

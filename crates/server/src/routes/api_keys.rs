@@ -10,7 +10,7 @@ use ferry_types::ApiKeyName;
 use crate::access::{self, Grants};
 use crate::operations::{prepare_read, propose, propose_with, respond, respond_with_page};
 use crate::request::{ApiRequest, Caller, Page, PathParam};
-use crate::response::{ApiError, Exit};
+use crate::response::{self, ApiError, Exit};
 use crate::state::Services;
 use crate::translate;
 
@@ -37,6 +37,13 @@ pub(super) async fn put(
     services.workers.wake_scheduler();
     let document = translate::api_key_document_after_write(api_key, &settings);
     Ok(applied.created_or_ok(put.created, &document))
+}
+
+/// `GET /v1/permissions`.
+pub(super) async fn permissions(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
+    let (index, permissions) =
+        access::view(&services, &request, |index, _, grants| Ok((index, grants.document())))?;
+    Ok(response::json(hyper::StatusCode::OK, index, &permissions))
 }
 
 /// `GET /v1/api-keys/{api_key}`.

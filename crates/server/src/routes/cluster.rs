@@ -25,13 +25,6 @@ pub(super) async fn status(services: Services, _request: ApiRequest) -> Result<R
     Ok(status_response(&services, StatusCode::OK).await)
 }
 
-/// `GET /v1/history`: time series of all queues as this node has measured them. Never forwarded.
-pub(super) async fn history(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
-    let step = request.query.parsed("step", "10s or 1m")?.unwrap_or_default();
-    let document = services.history.document(services.config.node, None, step);
-    Ok(response::json(StatusCode::OK, services.replica.applied_index(), &document))
-}
-
 /// `GET /v1/activities`: recent work of this node. Never forwarded.
 pub(super) async fn activities(
     services: Services,

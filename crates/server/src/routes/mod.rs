@@ -7,6 +7,7 @@ mod api_keys;
 mod applications;
 mod cluster;
 mod events;
+mod history;
 mod leases;
 mod limits;
 mod liveness;
@@ -48,7 +49,9 @@ pub(crate) fn router(process: Arc<ProcessState>) -> Router {
         .on(routes::MOVE_TASKS, queues::move_tasks)
         .on(routes::LIST_MOVES, queues::moves)
         .on(routes::FORECAST, queues::forecast)
-        .on(routes::GET_QUEUE_HISTORY, queues::history)
+        .on(routes::GET_QUEUE_HISTORY, history::of_queue)
+        .on(routes::GET_TYPE_HISTORY, history::of_type)
+        .on(routes::LIST_TYPES, history::types)
         .on(routes::DEQUEUE_FROM_QUEUE, leases::dequeue)
         .on(routes::DEQUEUE, leases::dequeue_from_several)
         .on(routes::LIST_TASKS, tasks::list)
@@ -62,6 +65,7 @@ pub(crate) fn router(process: Arc<ProcessState>) -> Router {
         .on(routes::RUN_NOW, tasks::run_now)
         .on(routes::GET_TASK_HISTORY, tasks::history)
         .on(routes::GET_TASK_RESULT, tasks::result::get)
+        .on(routes::WATCH_TASK, tasks::watch::get)
         .on(routes::LIST_FAILURES, tasks::failures)
         .on(routes::SETTLE, leases::settle)
         .on(routes::ACK, leases::ack)
@@ -100,7 +104,7 @@ pub(crate) fn router(process: Arc<ProcessState>) -> Router {
         .on(routes::DRAIN_WORKER, workers::drain)
         .on(routes::RESUME_WORKER, workers::resume)
         .on(routes::ASSIGNMENTS, workers::assignments)
-        .on(routes::GET_HISTORY, cluster::history)
+        .on(routes::GET_HISTORY, history::of_cluster)
         .on(routes::LIST_ACTIVITIES, cluster::activities)
         .on(routes::GET_CLUSTER, cluster::status)
         .on(routes::ADD_NODE, cluster::add)
@@ -116,6 +120,7 @@ pub(crate) fn router(process: Arc<ProcessState>) -> Router {
         .on(routes::GET_API_KEY, api_keys::get)
         .on(routes::PUT_API_KEY, api_keys::put)
         .on(routes::DELETE_API_KEY, api_keys::delete)
+        .on(routes::GET_PERMISSIONS, api_keys::permissions)
         .on(routes::LIST_AUDIT, api_keys::audit)
         .on(routes::LIVEZ, local::live)
         .on(routes::READYZ, local::ready)

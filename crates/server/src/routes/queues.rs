@@ -23,7 +23,7 @@ use crate::operations::{
     Applied, change_tasks, count_tasks, frees_unique_keys, propose, respond, respond_with_page,
 };
 use crate::request::{ApiRequest, PathParam};
-use crate::response::{self, ApiError, Exit};
+use crate::response::{ApiError, Exit};
 use crate::state::Services;
 use crate::translate;
 
@@ -336,31 +336,16 @@ pub(super) async fn forecast(
     let now = services.replica.now();
     let select = |machine: &Machine, grants: &Grants<'_>| {
         grants.check(Permission::Read, queue.as_str())?;
-        Ok(machine.queue(queue.as_str()).zip(machine.traffic(queue.as_str(), now)))
+        let name = queue.as_str();
+ Ok((machine.queue(name).zip(machine.traffic(name, now)), machine.limits_of_queue(name)))
     };
-    respond(&services, &request, select, |view| {
+    respond(&services, &request, select, |(view, limits)| {
         let (view, traffic) = view.ok_or_else(|| queue_not_found(&queue))?;
-        Ok(translate::forecast_document(view, &traffic, now, query))
+        let mut forecast = translate::forecast_document(view, &traffic, now, query);
+ forecast.ignores.extend(limits.into_iter().map(Into::into));
+ Ok(forecast)
     })
     .await
-}
-
-/// `GET /v1/queues/{queue}/history`: time series as this node has measured them. Never forwarded.
-pub(super) async fn history(
-    PathParam(queue): PathParam<QueueName>,
-    services: Services,
-    request: ApiRequest,
-) -> Result<Response, ApiError> {
-    let step = request.query.parsed("step", "10s or 1m")?.unwrap_or_default();
-    let (index, number) = access::view(&services, &request, |index, machine, grants| {
-        grants.check(Permission::Read, queue.as_str())?;
-        let number = machine.queue_number(queue.as_str());
-        let missing = || ApiError::rejected(&queue_not_found(&queue), index);
-        Ok((index, number.ok_or_else(missing)?))
-    })?;
-    let node = services.config.node;
-    let document = services.history.document(node, Some((queue, number)), step);
-    Ok(response::json(StatusCode::OK, index, &document))
 }
 
 fn queue_not_found(queue: &QueueName) -> Rejection {

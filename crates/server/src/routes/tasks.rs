@@ -4,6 +4,7 @@ pub(super) mod delete;
 pub(super) mod import;
 pub(super) mod records;
 pub(super) mod result;
+pub(super) mod watch;
 
 use axum::response::Response;
 use bytes::Bytes;

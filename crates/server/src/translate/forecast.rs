@@ -33,6 +33,7 @@ pub(crate) fn forecast_document(
         time_to_empty_ms: forecast.time_to_empty_ms.map(rounded),
         window_ms: forecast.window_ms,
         past_error: forecast.past_error,
+        ignores: Vec::new(),
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) use queue::{
     counts, limit_document, limit_settings, move_list, queue_document, queue_document_after_write,
     queue_settings, settings_document,
 };
-pub(crate) use record::{imported_record, record_document, wake};
+pub(crate) use record::{imported_record, open_steps, record_document, wake};
 pub(crate) use schedule::{schedule_document, schedule_run, schedule_settings};
 pub(crate) use settlement::{
     ack, dequeue, extended, nack, outcome, settled, settled_items, settled_row, settlement,

@@ -1,9 +1,9 @@
 //! Records and waits.
 
 use ferry_api as api;
-use ferry_core::StateName;
-use ferry_core::command::{Record, RecordKind, Wake};
-use ferry_core::row::TimeOffset;
+use ferry_core::{StateName, TaskView};
+use ferry_core::command::{OpenStep, Record, RecordKind, Wake};
+use ferry_core::row::{OutputRow, TimeOffset};
 use ferry_types::{TaskId, record_names};
 
 use super::task::{json_bytes, raw_json};
@@ -87,4 +87,39 @@ pub(crate) fn wake(wake: api::Wake) -> Wake {
 
 pub(super) fn wake_document(Wake { signals, outcomes }: Wake) -> api::Wake {
     api::Wake::new((signals > 0).then_some(signals), (outcomes > 0).then_some(outcomes))
+}
+
+/// Returns the reported steps that no record has ended since.
+pub(crate) fn open_steps(
+    row: OutputRow,
+    task: &TaskView,
+    records: &[api::RecordDocument],
+    offset: TimeOffset,
+) -> Vec<api::StepDocument> {
+    if task.state == StateName::Succeeded || row.token < task.payload_token {
+        return Vec::new();
+    }
+    let is_live = task.lease.as_ref().is_some_and(|lease| lease.id.token.get() == row.token);
+    let is_open = |step: &OpenStep| {
+        let start = offset.real_of_millis(row.at_ms.saturating_sub(step.running_ms));
+        let is_later = |it: &&api::RecordDocument| match (it.kind, &step.error) {
+            (api::RecordKind::Result, _) | (api::RecordKind::Failure, Some(_)) => true,
+            (_, Some(_)) => it.at > offset.real_of_millis(row.at_ms),
+            (_, None) => it.at > start,
+        };
+        let id = Some((step.name.clone(), step.occurrence));
+        !records.iter().filter(is_later).any(|it| it.step() == id)
+    };
+    let document = |step: OpenStep| {
+        let mut it = api::StepDocument::default();
+        it.state = match (&step.error, is_live) {
+            (Some(_), _) => api::StepState::Failed,
+            (None, true) => api::StepState::Running,
+            (None, false) => api::StepState::Interrupted,
+        };
+        (it.at, it.duration_ms) = (offset.real_of_millis(row.at_ms), Some(step.running_ms));
+        (it.name, it.occurrence, it.error, it.tries) = (step.name, step.occurrence, step.error, Some(row.tries));
+        it
+    };
+    row.steps.into_iter().filter(is_open).map(document).collect()
 }

@@ -3,9 +3,9 @@ use std::collections::BTreeMap;
 use ferry_api as api;
 use ferry_api::TaskState;
 use ferry_core::Direction;
-use ferry_core::command::{TaskAction, TaskFilter};
+use ferry_core::command::{Awaited, TaskAction, TaskFilter};
 use ferry_types::values::parse_labels;
-use ferry_types::{FailureId, Timestamp};
+use ferry_types::{FailureId, TaskId, Timestamp};
 
 use super::state_name;
 use crate::request::{NAME_GRAMMAR, Query};
@@ -31,13 +31,15 @@ impl TaskSearch {
             task_type: text("type"),
             key: text("key"),
             unique: text("unique"),
+            parent: query.parsed("parent", "the id of a task, such as t42")?,
+            waits_for: query.parsed("waits_for", "signal, children or sleep")?,
             labels: query.get("labels").map_or_else(|| Ok(BTreeMap::new()), labels)?,
             error: text("error"),
             failure: query.parsed("failure", "an id from GET /v1/failures")?,
             min_age_ms: age("min_age_ms")?,
             max_age_ms: age("max_age_ms")?,
         };
-        filter.check()?;
+        filter.check_in_queue()?;
         let direction = match query.get("order") {
             None | Some("oldest") => Direction::Ascending,
             Some("newest") => Direction::Descending,
@@ -62,11 +64,21 @@ pub(crate) fn task_filter(filter: api::TaskFilter, now: Timestamp) -> TaskFilter
         task_type: filter.task_type,
         key: filter.key,
         unique: filter.unique,
+        parent: filter.parent.map(TaskId::get),
+        waits_for: filter.waits_for.map(|event| awaited(event).into()),
         labels: filter.labels,
         error: filter.error,
         failure: filter.failure.map(FailureId::get),
         since_at_most_ms: filter.min_age_ms.map(ago),
         since_at_least_ms: filter.max_age_ms.map(ago),
+    }
+}
+
+const fn awaited(event: api::Awaited) -> Awaited {
+    match event {
+        api::Awaited::Signal => Awaited::Signal,
+        api::Awaited::Children => Awaited::Children,
+        api::Awaited::Sleep | _ => Awaited::Sleep,
     }
 }
 

@@ -133,6 +133,7 @@ impl Contents {
             | Keyspace::Record
             | Keyspace::Error
             | Keyspace::History
+            | Keyspace::Output
             | Keyspace::Leftover
             | Keyspace::KeyBucket
             | Keyspace::ReleasedLock => {}

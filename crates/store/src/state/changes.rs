@@ -7,7 +7,7 @@ use super::db::Memtable;
 use super::keyspace::{
     APPLIED_KEY, COUNTERS_KEY, LEADERS_KEY, MEMBERSHIP_KEY, api_key_key, audit_key, bucket_key,
     ended_key, error_key, events_key, failure_key, history_key, idempotency_key, lane_key,
-    leftover_key, limit_key, payload_key, queue_key, record_key, released_lock_key, report_key,
+    leftover_key, limit_key, output_key, payload_key, queue_key, record_key, released_lock_key, report_key,
     result_key, schedule_key, task_key, wait_key, worker_key, workflow_key,
 };
 use crate::row::{LogIdRow, StoredMembershipRow};
@@ -51,6 +51,10 @@ fn add(table: &mut Memtable, change: &Change) {
             table.put(&report_key(TaskId::new(report.task)), encoded(report));
         }
         Change::DeleteReport(id) => table.delete(&report_key(*id)),
+        Change::PutOutput(id, slot, row) => table.put(&output_key(*id, *slot), encoded(row)),
+        Change::DeleteOutput(id, slots) => {
+            slots.clone().for_each(|slot| table.delete(&output_key(*id, slot)));
+        }
         Change::PutError(key, text) => table.put(&error_key(*key), copied(text.as_bytes())),
         Change::DeleteError(key) => table.delete(&error_key(*key)),
         Change::PutHistory(id, slot, events) => table.put(&history_key(*id, *slot), copied(events)),

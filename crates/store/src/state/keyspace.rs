@@ -1,4 +1,4 @@
-use ferry_core::row::ErrorKey;
+use ferry_core::row::{ErrorKey, LeftoverKey};
 use ferry_types::{LogIndex, TaskId};
 
 /// Type of a row, which is the first byte of its key. The variants describe the rest of the key.
@@ -53,17 +53,19 @@ pub(crate) enum Keyspace {
     KeyBucket = 0x16,
     /// Followed by the numbers of the task and of the record.
     Record = 0x17,
-    /// Followed by 0 for a cancellation or 1 for a deletion, and the task's number.
+    /// Followed by 0 for children, 1 for records or 2 for output, and the task's number.
     Leftover = 0x18,
     /// Followed by the task's number and a slot.
     Error = 0x19,
     /// Followed by the task's number and a slot.
     History = 0x1a,
+    /// Followed by the task's number and a slot.
+    Output = 0x1b,
 }
 
 impl Keyspace {
     /// All types in the order of their tags.
-    pub(crate) const ALL: [Self; 26] = [
+    pub(crate) const ALL: [Self; 27] = [
         Self::Meta,
         Self::Counters,
         Self::Queue,
@@ -90,11 +92,12 @@ impl Keyspace {
         Self::Leftover,
         Self::Error,
         Self::History,
+        Self::Output,
     ];
 
     /// The rows of tasks that are only on disk. Their keys begin with the task's number.
-    pub(crate) const CONTENTS: [Self; 6] =
-        [Self::Payload, Self::Result, Self::Report, Self::Record, Self::Error, Self::History];
+    pub(crate) const CONTENTS: [Self; 7] =
+        [Self::Payload, Self::Result, Self::Report, Self::Record, Self::Error, Self::History, Self::Output];
 
     /// Returns true if each key of this type consists of the tag and eight bytes.
     pub(crate) const fn is_numbered(self) -> bool {
@@ -252,6 +255,11 @@ pub(crate) fn history_key(id: TaskId, slot: u32) -> [u8; 13] {
     part_key(Keyspace::History, id, slot)
 }
 
+/// Returns the key of a row of output: tag, task number (u64, big-endian), slot (u32, big-endian).
+pub(crate) fn output_key(id: TaskId, slot: u32) -> [u8; 13] {
+    part_key(Keyspace::Output, id, slot)
+}
+
 fn part_key(keyspace: Keyspace, id: TaskId, number: u32) -> [u8; 13] {
     let mut key = [keyspace as u8; 13];
     key[1..9].copy_from_slice(&id.get().to_be_bytes());
@@ -260,8 +268,8 @@ fn part_key(keyspace: Keyspace, id: TaskId, number: u32) -> [u8; 13] {
 }
 
 /// Returns the key of work that a task has left: tag, kind (u8), task number (u64, big-endian).
-pub(crate) fn leftover_key((is_deletion, task): (bool, u64)) -> Vec<u8> {
-    [[Keyspace::Leftover as u8, is_deletion.into()].as_slice(), &task.to_be_bytes()].concat()
+pub(crate) fn leftover_key((kind, task): LeftoverKey) -> Vec<u8> {
+    [[Keyspace::Leftover as u8, kind].as_slice(), &task.to_be_bytes()].concat()
 }
 
 fn numbered_key(keyspace: Keyspace, number: u64) -> [u8; 9] {

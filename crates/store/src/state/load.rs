@@ -69,6 +69,7 @@ pub(crate) fn loader(keyspace: Keyspace) -> Option<Loader> {
         | Keyspace::Record
         | Keyspace::Error
         | Keyspace::History
+        | Keyspace::Output
         | Keyspace::Events => return None,
         Keyspace::Audit => |to, row| Message::decode(row).map(|row| to.audit(row)),
         Keyspace::Failure => |to, row| Message::decode(row).map(|row| to.failure(row)),

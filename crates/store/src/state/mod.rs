@@ -17,6 +17,7 @@ mod install;
 pub(crate) mod keyspace;
 mod layout;
 pub(crate) mod load;
+mod output;
 mod records;
 pub(crate) mod rewrite;
 pub(crate) mod salvage;

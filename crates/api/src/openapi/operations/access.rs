@@ -1,6 +1,6 @@
 //! Operations on API keys and the audit log.
 
-use super::{Operation, read, write};
+use super::{Operation, local, read, write};
 use crate::routes::*;
 use crate::*;
 
@@ -29,10 +29,14 @@ pub(super) fn api_keys() -> Vec<Operation> {
         )
         .returns_nothing()
         .fails(&missing),
+        local(GET_PERMISSIONS, "getPermissions", "Get the permissions of the API key that asks.")
+            .returns::<Permissions>(200)
+            .fails(&[Code::NoLeader]),
         read(
             LIST_AUDIT,
             "listAudit",
-            "List the latest changes that needed `manage` or `admin`, newest first. Changes of nodes \
+            "List the latest changes that needed `manage` or `admin`, and signals with `audit=true`, \
+             newest first. Changes of nodes \
              are listed even if they failed.",
         )
         .query::<PageQuery>()

@@ -94,6 +94,22 @@ pub(super) fn queues() -> Vec<Operation> {
         .query::<HistoryQuery>()
         .returns::<HistoryDocument>(200)
         .fails(&[Code::QueueNotFound, Code::NoLeader]),
+        local(
+            LIST_TYPES,
+            "listTypes",
+            "List the rate, failures and times of each task type, as this node has measured them.",
+        )
+        .query::<TypesQuery>()
+        .returns::<TypeList>(200)
+        .fails(&[Code::QueueNotFound, Code::NoLeader]),
+        local(
+            GET_TYPE_HISTORY,
+            "getTypeHistory",
+            "Get time series of a task type, as this node has measured them.",
+        )
+        .query::<TypeHistoryQuery>()
+        .returns::<TypeHistory>(200)
+        .fails(&[Code::QueueNotFound, Code::NoLeader]),
     ]
 }
 

@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use super::{Kind, Operation, local, read, write};
 use crate::openapi::parameters::{
     DequeueHeaders, EnqueueHeaders, EnqueueQuery, EventsHeaders, EventsQuery, MinimalHeaders,
-    ResultHeaders, StoredQuery, WorkflowFilter,
+    ResultHeaders, SignalQuery, WatchHeaders, StoredQuery, WorkflowFilter,
 };
 use crate::routes::*;
 use crate::*;
@@ -153,6 +153,19 @@ pub(super) fn tasks() -> Vec<Operation> {
             .returns::<TaskDocument>(200)
             .fails(OF_TASK),
         local(
+            WATCH_TASK,
+            "watchTask",
+            "Stream the state, progress, steps, output and result of a task. The stream consists of \
+             server-sent events, each with a `WatchEvent` as its data. Any node serves it. For a dead \
+             letter, it ends with the death.",
+        )
+        .query::<WatchQuery>()
+        .headers::<WatchHeaders>()
+        .timeout()
+        .streams_events::<WatchEvent>()
+        .fails(&[Code::TaskNotFound, Code::TooManyWaiters])
+        .fails(&[Code::NoLeader, Code::ShuttingDown, Code::IndexNotReached]),
+        local(
             FOLLOW_EVENTS,
             "followEvents",
             "Stream changes of tasks. The stream consists of server-sent events: the data of each is \
@@ -233,6 +246,7 @@ pub(super) fn records() -> Vec<Operation> {
             "Send a signal to an unfinished or dead task. It stays in its records. This also \
              needs the permission `read`. For a dead letter, the queue in which it died counts.",
         )
+        .query::<SignalQuery>()
         .body::<SignalRequest, SignalRequest>(r#"{"name": "approved", "value": {"by": "ada"}}"#)
         .returns::<Settled>(200)
         .fails(OF_TASK)

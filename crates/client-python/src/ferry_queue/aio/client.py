@@ -6,7 +6,7 @@ import asyncio
 import logging
 import math
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from functools import partial
 from os import PathLike
 from typing import Any, TypeVar
@@ -109,7 +109,9 @@ class Client:
             result: T = end.value
             return result
 
-    async def stream(self, url: str, request: Request, silence_max: float) -> AsyncIterator[bytes]:
+    async def stream(
+        self, url: str, request: Request, silence_max: float, first_limit: float | None = None
+    ) -> AsyncGenerator[bytes, None]:
         """Yields the lines of a stream. Raises like one attempt of a request, or OSError."""
         self.cluster.check_node(url)
         connection = await self._connections[url].connect(NODE_TIMEOUT)
@@ -118,7 +120,7 @@ class Client:
             connection.send(self.cluster.message(url, request, NODE_TIMEOUT))
             response = connection.response
             while not response.is_complete and response.status != 200:
-                await connection.receive(silence_max)
+                await connection.receive(first_limit or silence_max)
             if response.status == 200:
                 async for line in connection.lines(silence_max):
                     yield line

@@ -11,8 +11,10 @@ import math
 import time
 from collections.abc import Callable
 from datetime import datetime
+from functools import partial
 from typing import Any
 
+from ferry_queue.aio import sender
 from ferry_queue.aio.client import Client
 from ferry_queue.errors import FerryError, LeaseLost, RequestRejected
 from ferry_queue.running.attempt import decode_payload
@@ -37,6 +39,10 @@ CANCELLED = "was cancelled"
 
 class Lease:
     """The lease on one task, extended in the background until it is settled or lost."""
+
+    # True if a settlement can have the last chunks, and the steps that have failed.
+    carries_output = True
+    _sending: asyncio.Task[None] | None = None
 
     def __init__(
         self, client: Client, task: dict[str, Any], seconds: float, *, is_watched: bool = False
@@ -121,6 +127,9 @@ class Lease:
     def encode(self, outcome: Outcome, **fields: Any) -> bytes:
         """Returns the JSON of `settlement`. Any thread may call this."""
         report = {} if outcome.action == "release" else self.report.fields()
+        if (live := self.report.live) and outcome.action != "release" and self.carries_output:
+            rest = live.fields(self._client.cluster.format_level, steps_of(outcome))
+            report = {"report": report.get("report", {}) | rest} if rest else report
         body = encode({**fields, **outcome.fields, **report})
         if not outcome.result:
             return body
@@ -129,6 +138,14 @@ class Lease:
     def stop_extending(self) -> None:
         """Stops the background extension. The lease then expires unless it is settled first."""
         self._extending.cancel()
+        self.report.on_live = None
+        if self._sending is not None:
+            self._sending.cancel()
+
+    def start_sending(self) -> None:
+        """Lets the first chunk or step start a sender."""
+        call = asyncio.get_running_loop().call_soon_threadsafe
+        self.report.on_live = partial(call_quietly, call, self._begin_sending)
 
     def lose(self, reason: str) -> None:
         """Gives up a lease that has ended."""
@@ -161,6 +178,8 @@ class Lease:
     async def _send(self, outcome: Outcome) -> str:
         if self.must_read_report:
             await self._read_report()
+        if outcome.action == "release":
+            await self._flush(outcome)
         if outcome.is_wait and (report := self.report.fields()):
             # A release has no report.
             self.stop_extending()
@@ -188,6 +207,20 @@ class Lease:
         if start:
             self.later_limit = 0
         return answer.document or {}
+
+    def _begin_sending(self) -> None:
+        if self.report.on_live and (live := self.report.live):
+            sending = sender.keep_sending(live, self._client.cluster, self._send_output)
+            self._sending = asyncio.get_running_loop().create_task(sending)
+
+    async def _send_output(self, body: dict[str, Any]) -> None:
+        # After this answer, the cluster lets other tasks with the same key run.
+        if (await self._send_extension(body)).get("cancelled") and self.carries_output:
+            self.lose(CANCELLED)
+
+    async def _flush(self, outcome: Outcome) -> None:
+        if live := self.report.live:
+            await sender.flush(live, self._client.cluster, self._send_output, steps_of(outcome))
 
     def _schedule(self) -> asyncio.Handle:
         # Most leases are settled before this timer, and need no asyncio task.
@@ -242,3 +275,14 @@ class Lease:
         # Python 3.10 does not accept the final Z.
         duration = datetime.fromisoformat(end[:-1]) - datetime.fromisoformat(start[:-1])
         return max(duration.total_seconds(), 0.0)
+
+
+def steps_of(outcome: Outcome) -> str:
+    """Returns the steps that the last report of an attempt has."""
+    return "failed" if outcome.action == "nack" else ""
+
+
+def call_quietly(call: Callable[..., object], function: Callable[[], None]) -> None:
+    """A function can outlive the event loop of its worker."""
+    with contextlib.suppress(RuntimeError):
+        call(function)

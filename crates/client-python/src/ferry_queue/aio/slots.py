@@ -202,6 +202,7 @@ class Slots:
             lease.task["last_attempt"] = True
         lease.on_lost = partial(self._on_lost, lease, attempt)
         lease.note_start()
+        lease.start_sending()
         limit = lease.later_limit or self._limit(lease, "time_limit_ms") / 1000 or math.inf
         attempt.ends_at = lease.received_at + limit
         # The cluster enforces the limit too, but it may be unreachable. That of a queue can change.

@@ -5,6 +5,7 @@ from ferry_queue.app.buffer import EnqueueBuffer
 from ferry_queue.app.context import Context, Failure
 from ferry_queue.app.hooks import JobEvent, RunningWorker
 from ferry_queue.app.job import GroupJob, Job, JobStatus
+from ferry_queue.app.updates import Chunk, JobUpdate, StepStatus
 from ferry_queue.app.jobs import Jobs
 from ferry_queue.app.options import Options, QueueOptions, ScheduleOptions
 from ferry_queue.app.steps import Group, Step, group
@@ -20,6 +21,9 @@ __all__ = [
     "Job",
     "JobEvent",
     "JobStatus",
+    "JobUpdate",
+    "Chunk",
+    "StepStatus",
     "Jobs",
     "Options",
     "QueueOptions",

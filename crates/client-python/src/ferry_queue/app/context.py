@@ -14,7 +14,7 @@ from ferry_queue.durable.store import Store
 from ferry_queue.errors import TaskCancelled, TaskFailed
 from ferry_queue.running.attempt import Attempt
 from ferry_queue.running.exceptions import decode_error
-from ferry_queue.running.report import Report, checked_progress
+from ferry_queue.running.report import Report, checked_chunk, checked_progress
 from ferry_queue.transport.cluster import Operation
 
 # The end of the name of a task's failure handler.
@@ -125,6 +125,15 @@ class Context(DurableSteps):
     def progress(self, progress: Any) -> None:
         """Reports the progress: any JSON value of up to 1 KiB. `Job.status` returns it."""
         self._attempt.report.set_progress(checked_progress(progress), self.id)
+
+    def emit(self, chunk: Any) -> None:
+        """Adds to the output of the job: any JSON value of up to 64 KiB. `Job.watch` yields it.
+
+        Does nothing while the function passes over recorded steps.
+        """
+        copy, size = checked_chunk(chunk)
+        if not (self._invocation and self._invocation.is_replaying()):
+            self._attempt.report.emit(copy, size, self.id)
 
     def _store_of_handler(self) -> Store:
         if "failed" not in self._task or self._invocation is None:

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import operator
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
+from ferry_queue.aio import streams
 from ferry_queue.aio.functions import Arguments
 from ferry_queue.aio.queue_state import is_finished
 from ferry_queue.app.context import parse_time
 from ferry_queue.app.hints import no_attribute
 from ferry_queue.app.results import select
+from ferry_queue.app.updates import JobUpdate, Updates
 from ferry_queue.durable.results import Enqueued
 from ferry_queue.errors import TaskCancelled
 from ferry_queue.options import Duration
@@ -21,6 +24,7 @@ from ferry_queue.running.attempt import decode_payload
 from ferry_queue.running.exceptions import decode_error
 from ferry_queue.transport.cluster import Operation
 from ferry_queue.transport.documents import result_of
+from ferry_queue.transport.streams import follow
 from ferry_queue.values.unset import without_notes
 
 if TYPE_CHECKING:
@@ -57,6 +61,9 @@ class JobStatus(Generic[R]):
     args: Sequence[Any] = dataclasses.field(default=(), hash=False)
     """The positional arguments, as JSON values."""
     kwargs: Mapping[str, Any] = dataclasses.field(default_factory=dict, hash=False)
+    children: int = 0
+    """The number of children that it has started."""
+    unfinished_children: int = 0
 
 
 class Job(Enqueued, Generic[R]):
@@ -108,6 +115,36 @@ class Job(Enqueued, Generic[R]):
     async def astatus(self) -> JobStatus[R]:
         """See `status`."""
         return await self._producer.arun(self._status())
+
+    def watch(self, after: str | int | None = None) -> Iterator[JobUpdate[R]]:
+        """Yields the status, the steps and the output as they change, until the job has finished.
+
+        `after` is the `id` of an earlier update, or the number of a chunk. If a node fails,
+        another one continues without a gap.
+        """
+        updates = Updates(self.id, after, self._status_of)
+        with self._producer.naming_missing_job(self.id):
+            if (events := self._producer.captured_events(self.id, after)) is not None:
+                yield from filter(None, (updates.of_event(*it) for it in events))
+                return
+            with contextlib.closing(follow(self._producer.cluster, updates.request)) as lines:
+                while not updates.has_ended:
+                    if update := updates.of_line(next(lines)):
+                        yield update
+
+    async def awatch(self, after: str | int | None = None) -> AsyncIterator[JobUpdate[R]]:
+        """See `watch`."""
+        updates = Updates(self.id, after, self._status_of)
+        with self._producer.naming_missing_job(self.id):
+            if (events := self._producer.captured_events(self.id, after)) is not None:
+                for known in filter(None, (updates.of_event(*it) for it in events)):
+                    yield known
+                return
+            lines = streams.follow(self._producer.client(), updates.request)
+            async with contextlib.aclosing(lines):
+                while not updates.has_ended:
+                    if update := updates.of_line(await anext(lines)):
+                        yield update
 
     def cancel(self) -> bool:
         """Cancels the job, even if it is running, and the rest of its workflow.
@@ -174,6 +211,8 @@ class Job(Enqueued, Generic[R]):
             queue=document["queue"],
             args=args,
             kwargs=kwargs,
+            children=document.get("children", 0),
+            unfinished_children=document.get("unfinished_children", 0),
             name=document.get("type", ""),
             state="stalled" if dead_step else document["state"],
             finished=is_finished(document),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
 import re
 import time
@@ -108,19 +109,32 @@ class Producer:
         """Returns True if a test has taken a row, so that it must not be inserted."""
         return False
 
-    def document(self, task_id: str, wait: int = 0) -> Operation[dict[str, Any]]:
-        """Returns the document of a task, after waiting up to `wait` seconds for its end."""
+    @contextlib.contextmanager
+    def naming_missing_job(self, task_id: str) -> Iterator[None]:
+        """Raises JobNotFound if the request of its block finds no job with this id."""
         detail = f"there is no job {task_id!r}; a finished job is deleted after `result_retention`"
         missing = JobNotFound({"status": 404, "code": "task_not_found", "detail": detail})
         # The id often comes from a URL of the application.
         if not re.fullmatch(r"[\w-]{1,100}", task_id):
             raise missing
         try:
-            answer = yield Request.read("tasks", task_id, "result", wait=wait)
+            yield
         except RequestRejected as error:
-            if error.code in ("task_not_found", "invalid_argument"):
+            is_bad_id = error.code == "invalid_argument" and error.problem.get("field") != "after"
+            if error.code == "task_not_found" or is_bad_id:
                 raise missing from None
             raise
+
+    def captured_events(
+        self, task_id: str, after: str | int | None
+    ) -> list[tuple[str, dict[str, Any]]] | None:
+        """Returns the ids and the events of a job, if there is no cluster to stream them."""
+        return None
+
+    def document(self, task_id: str, wait: int = 0) -> Operation[dict[str, Any]]:
+        """Returns the document of a task, after waiting up to `wait` seconds for its end."""
+        with self.naming_missing_job(task_id):
+            answer = yield Request.read("tasks", task_id, "result", wait=wait)
         document: dict[str, Any] = answer.document
         return document
 

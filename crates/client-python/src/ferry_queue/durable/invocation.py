@@ -44,6 +44,10 @@ class Invocation:
         """Returns a store for the attempt."""
         return self._new_store(self._attempt)
 
+    def is_replaying(self) -> bool:
+        """See `Replay.is_replaying`."""
+        return self._replay is not None and not self._has_ended and self._replay.is_replaying()
+
     def replay(self) -> Replay:
         """Returns the pass. Several threads may take the first step."""
         if self._replay is None:

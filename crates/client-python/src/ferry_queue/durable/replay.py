@@ -49,6 +49,8 @@ class Replay:
     # Set when the function has ended.
     finisher: Caller | None = None
     is_trial = False
+    # True once the pass has come to the last recorded step, or has called the function of a run.
+    has_caught_up = False
     # The rank of the last record that was added, and the highest that was handed over.
     _ranks = _handed = 0
     # The rank of the last ending, if it had a recorded place.
@@ -89,6 +91,13 @@ class Replay:
         """The run whose function is the caller."""
         token, step = running.get() or (None, None)
         return step if token is self.coroutines.token else None
+
+    def is_replaying(self) -> bool:
+        """Returns True while the function passes over the steps of earlier passes."""
+        with self.lock:
+            last = next(reversed(self.history.first), None)
+            self.has_caught_up |= last is None or last in self.identities.claimed
+            return not self.has_caught_up
 
     async def start(self, blocks: bool) -> None:
         """Reads the records of earlier passes."""

@@ -64,6 +64,8 @@ async def run(replay: Replay, step: Step, work: Work) -> Any:
         await replay.admit(step)
         tries, began, step.has_run = tries + 1, time.monotonic(), True
         replay.count_effects(1)
+        replay.has_caught_up, failure_text = True, None
+        replay.attempt.report.note_step(step.id.name, step.id.occurrence, True)
         try:
             result, error = await invoke(replay, step, work, began)
             if error is None:
@@ -74,12 +76,14 @@ async def run(replay: Replay, step: Step, work: Work) -> Any:
             value = {"type": type(error).__name__, "message": message_of(error)}
             step.is_retryable = is_retryable(replay, error)
             if not (work.retry and step.is_retryable and has_tries_left(work.retry, tries)):
+                failure_text = f"{value['type']}: {value['message']}"
                 break
             if not replay.has_room_for_tries(1, TRY_RECORDS_MAX):
                 replay.scheduler.stop(error)
             new, ms = next_try(step, work.retry, tries, error)
             await replay.write(step.caller, new)
         finally:
+            replay.attempt.report.note_step(step.id.name, step.id.occurrence, False, failure_text)
             replay.count_effects(-1)
     failure = RunFailed(step.id.name, **value)
     step.has_failed, step.is_retryable = True, step.is_retryable and not step.has_tries

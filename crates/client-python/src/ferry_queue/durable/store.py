@@ -156,6 +156,7 @@ class ClusterStore:
 
     def start(self, call: StepId, children: Mapping[int, NewChild]) -> Operation[list[int]]:
         """See `Store`."""
+        yield from self._send_output()
         started: list[int] = []
         for queue in dict.fromkeys(it.step.task.queue for it in children.values()):
             left = [at for at, it in children.items() if it.step.task.queue == queue]
@@ -204,6 +205,7 @@ class ClusterStore:
 
     def _append(self, records: Sequence[NewRecord], sent: dict[bool, Request]) -> Operation[None]:
         """`sent` has the requests so far, with and without digests, for their keys."""
+        yield from self._send_output()
         with_digests = min(sent, default=self._producer.keeps_digests)
         while True:
             body = b'{"records":[%s]}' % b",".join([it.encode(with_digests) for it in records])
@@ -217,6 +219,17 @@ class ClusterStore:
                 with_digests = self._producer.keeps_digests = False
         if answer.get("cancelled"):
             raise LeaseLost({"code": "lease_lost", "detail": "the task was cancelled"})
+
+    def _send_output(self) -> Operation[None]:
+        """A replay would not repeat the chunks that precede a record."""
+        live, cluster = self._attempt.report.live, self._producer.cluster
+        if live and live.chunks:
+            if not cluster.has_answered:
+                yield from self._repeat(Request("POST", self._extend, has_key=True))
+            if report := live.fields(cluster.format_level):
+                body = encode({"report": report})
+                yield from self._repeat(Request("POST", self._extend, body, has_key=True), NO_ROOM)
+                live.confirm(report)
 
     def _repeat(self, request: Request, passing: Sequence[str] = ()) -> Operation[Any]:
         """Sends a request while the lease lasts, also after rejections with some codes."""

@@ -29,7 +29,10 @@ REFUSED = "the lease has ended, or the application and `ferry push` do not use t
 
 
 class PushedLease(Lease):
-    """A lease that `ferry push` extends and settles. It sends no request."""
+    """A lease that `ferry push` extends and settles. It sends only its output and open steps."""
+
+    # An older `ferry push` would reject them.
+    carries_output = False
 
     def __init__(self, client: Client, task: dict[str, Any]) -> None:
         super().__init__(client, task, math.inf)
@@ -55,6 +58,7 @@ class PushedLease(Lease):
 
     async def _send(self, outcome: Outcome) -> str:
         if not isinstance(outcome.error, LeaseRefused):
+            await self._flush(outcome)
             return self._answer(outcome)
         # A release would repeat the step without end if the clusters differ.
         self._answer(Outcome.failed(REFUSED))

@@ -177,7 +177,7 @@ class BatchRunner:
 
 
 class BatchReport(Report):
-    """Passes the progress of each job on. A line of the log belongs to no single job."""
+    """Passes the progress and the output of each job on. A line of the log belongs to no single job."""
 
     def __init__(self, members: list[Attempt]) -> None:
         super().__init__()
@@ -187,6 +187,11 @@ class BatchReport(Report):
         """Sets the progress of a job, or else of all."""
         for report in [self._reports[job]] if job in self._reports else self._reports.values():
             report.set_progress(progress)
+
+    def emit(self, chunk: Any, size: int, job: str = "") -> None:
+        """Adds to the output of a job, or else of all."""
+        for report in [self._reports[job]] if job in self._reports else self._reports.values():
+            report.emit(chunk, size)
 
 
 def joined(members: list[Attempt], on_interrupted: Callable[[Attempt], None]) -> Attempt:

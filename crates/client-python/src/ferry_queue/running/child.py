@@ -33,7 +33,7 @@ class Parent(Report):
         self._socket = socket.socket(fileno=descriptor)
         # The application may have set a default timeout.
         self._socket.setblocking(True)
-        self._lock = threading.Lock()
+        self._lock, self._emitting = threading.Lock(), threading.Lock()
         self._process = identity()
         self.tasks = filter(None, map(json.loads, self._socket.makefile("rb")))
 
@@ -53,6 +53,20 @@ class Parent(Report):
     def set_progress(self, progress: Any, job: str = "") -> None:
         """Passes the progress on."""
         self.send({"progress": progress, "job": job})
+
+    def emit(self, chunk: Any, size: int, job: str = "") -> None:
+        """Passes a chunk on. A copy stays, because durable steps send it before their records."""
+        # Both processes must give the chunks of several threads the same numbers.
+        if identity() == self._process:
+            with self._emitting:
+                super().emit(chunk, size)
+                self.send({"chunk": [chunk, size, job]})
+
+    def note_step(
+        self, name: str, occurrence: int, is_running: bool, error: str | None = None
+    ) -> None:
+        """Passes the start or the end of a run on."""
+        self.send({"step": [name, occurrence, is_running, error]})
 
     def add_line(self, line: str) -> None:
         """Passes a line of the log on."""
@@ -84,6 +98,7 @@ def serve(handler: Handler, descriptor: int, *, reports_memory: bool = False) ->
     loop = asyncio.new_event_loop()
     parent.send({})
     for task in parent.tasks:
+        vars(parent).pop("live", None)
         attempt = ChildAttempt(task, parent)
         outcome = run(handler, attempt, loop)
         # The output would be lost if the next task is killed.

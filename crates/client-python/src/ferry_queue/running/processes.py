@@ -118,6 +118,10 @@ class Child(asyncio.Protocol):
             return
         elif "progress" in message:
             self._running[0].report.set_progress(message["progress"], message.get("job", ""))
+        elif "chunk" in message:
+            self._running[0].report.emit(*message["chunk"])
+        elif "step" in message:
+            self._running[0].report.note_step(*message["step"])
         elif "line" in message:
             self._running[0].report.add_line(message["line"])
         else:

@@ -1,13 +1,16 @@
-"""The progress and the log of an attempt."""
+"""The progress, the log and the output of an attempt."""
 
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from typing import Any
 
+from ferry_queue.running.live import Live
 from ferry_queue.transport.documents import depth, encode_strictly, repair
 
 PROGRESS_BYTES_MAX = 1024
+CHUNK_BYTES_MAX = 64 << 10
 # The cluster accepts 64 levels in a request, which adds some of its own.
 PROGRESS_DEPTH_MAX = 58
 # Longer logs lose their oldest lines.
@@ -17,6 +20,11 @@ LOG_BYTES_MAX = 8192
 
 class Report:
     """The report of one task. Workers send it when they extend or settle the lease."""
+
+    # Most attempts have none.
+    live: Live | None = None
+    # Starts the sender of `live`. Any thread may call it.
+    on_live: Callable[[], object] | None = None
 
     def __init__(self) -> None:
         # True if something was reported since the last request.
@@ -35,6 +43,23 @@ class Report:
         """Adds a line to the log."""
         self._log = last_lines([*self._log, repair(line)[:LOG_BYTES_MAX]])
         self.is_new = True
+
+    def emit(self, chunk: Any, size: int, job: str = "") -> None:
+        """Adds the result of `checked_chunk` to the output. A batch needs `job`."""
+        self._change_live(lambda live: live.emit(chunk, size))
+
+    def note_step(
+        self, name: str, occurrence: int, is_running: bool, error: str | None = None
+    ) -> None:
+        """See `Live.note_step`."""
+        self._change_live(lambda live: live.note_step(name, occurrence, is_running, error))
+
+    def _change_live(self, change: Callable[[Live], None]) -> None:
+        # Several threads may be the first.
+        live = self.live or vars(self).setdefault("live", Live())
+        change(live)
+        if (on_live := self.on_live) and live.needs_sender():
+            on_live()
 
     def continue_from(self, earlier: dict[str, Any]) -> None:
         """Keeps the report of an earlier lease, which the cluster replaces with this one."""
@@ -61,12 +86,20 @@ def last_lines(log: list[str]) -> list[str]:
 
 def checked_progress(progress: Any) -> Any:
     """Returns a copy of a progress; raises TypeError or ValueError if it cannot be stored."""
-    encoded = encode_strictly(progress)
-    if len(encoded) > PROGRESS_BYTES_MAX:
-        raise ValueError(
-            f"progress must have at most {PROGRESS_BYTES_MAX} bytes, not {len(encoded)}"
-        )
+    return checked(progress, "progress", PROGRESS_BYTES_MAX, PROGRESS_DEPTH_MAX)[0]
+
+
+def checked_chunk(chunk: Any) -> tuple[Any, int]:
+    """Like `checked_progress`, but also returns the size."""
+    return checked(chunk, "a chunk", CHUNK_BYTES_MAX, PROGRESS_DEPTH_MAX - 1)
+
+
+def checked(value: Any, name: str, bytes_max: int, depth_max: int) -> tuple[Any, int]:
+    """Returns a copy of a value within limits, and its size as JSON."""
+    encoded = encode_strictly(value)
+    if len(encoded) > bytes_max:
+        raise ValueError(f"{name} must have at most {bytes_max} bytes, not {len(encoded)}")
     copy = json.loads(encoded)
-    if depth(copy) > PROGRESS_DEPTH_MAX:
-        raise ValueError(f"progress must have at most {PROGRESS_DEPTH_MAX} levels")
-    return copy
+    if depth(copy) > depth_max:
+        raise ValueError(f"{name} must have at most {depth_max} levels")
+    return copy, len(encoded)

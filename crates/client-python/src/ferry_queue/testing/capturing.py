@@ -185,6 +185,8 @@ class Captured(list[Step[Any]]):
             raise
         finally:
             task.update(attempt.report.fields())
+            if live := attempt.report.live:
+                task.setdefault("output", []).extend(it for it, _ in live.chunks)
         if outcome.action == "release":
             self._held.setdefault(task["id"], [])
             self._memory.release(task, outcome)
@@ -237,6 +239,18 @@ class Recorder(Producer):
             detail = f"no job {task_id!r} was captured"
             raise JobNotFound({"status": 404, "code": "task_not_found", "detail": detail})
         return done(self._captured._tasks[task_id])
+
+    def captured_events(
+        self, task_id: str, after: str | int | None
+    ) -> list[tuple[str, dict[str, Any]]]:
+        """Runs the job like `result`, and returns its output and its end."""
+        task = self.run(self.wait(task_id, None))
+        output, fields = task.get("output", []), {"attempt": 1, "token": task["lease"]["token"]}
+        events: list[tuple[str, dict[str, Any]]] = [
+            (str(number), {"chunk": {"number": number, "value": value, **fields}})
+            for number, value in enumerate(output, 1)
+        ]
+        return [*events[int(after or 0) :], (str(len(output)), {"task": task, "end": True})]
 
     def wait(self, task_id: str, timeout: Duration | None) -> Operation[dict[str, Any]]:
         """Returns a task that has run. Waiting would never end."""

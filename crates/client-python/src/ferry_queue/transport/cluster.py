@@ -75,6 +75,7 @@ class Cluster:
         self.timeout = timeout
         # The level in the last answer, or 0 if the nodes are too old to report one.
         self.format_level = 0
+        self.has_answered = False
         self.node_share = 1.0 if environ.get("FERRY_WHOLE_TIMEOUT") == "1" else NODE_SHARE
         self.response_delay = min(max(timeout / 10, RESPONSE_DELAY / 2), RESPONSE_DELAY)
         self.api_key = ApiKey(api_key)
@@ -97,6 +98,17 @@ class Cluster:
             except (AttemptFailed, RequestRejected) as error:
                 pause = retries.failed(error)
             time.sleep(pause)
+
+    def lines(
+        self, url: str, request: Request, limit: float, silence_max: float
+    ) -> Generator[bytes, None, None]:
+        """Yields the lines of a stream. Raises like one attempt of a request, or OSError."""
+        self.check_node(url)
+        sent, message = self.api_key.secret, self.message(url, request, limit)
+        response, limits = Response(), (limit + self.response_delay, silence_max)
+        yield from self._sockets[url].lines(message, response, *limits)
+        if response.status != 200 and not self.has_new_key(response, sent):
+            self.answer_from(response, request)
 
     def run(self, operation: Operation[T], deadline: float = math.inf) -> T:
         """Runs an operation and returns its result. A deadline shortens the retries."""
@@ -200,7 +212,7 @@ class Cluster:
         """Notes the format level, and returns the answer or raises its error."""
         if response.status < 300 or b"ferry-index" in response.headers:
             level = response.headers.get(b"ferry-format-level", b"")
-            self.format_level = int(level) if level.isdigit() else 0
+            self.format_level, self.has_answered = int(level) if level.isdigit() else 0, True
         return answer_from(response, request)
 
 

@@ -55,6 +55,9 @@ class Connection(asyncio.Protocol):
         rest = b""
         while True:
             *lines, rest = (rest + self.response.take_body()).split(b"\n")
+            if self._unread > UNREAD_BYTES_MAX:
+                self._transport.resume_reading()
+            self._unread, self._is_stream = 0, True
             for line in lines:
                 yield line.removesuffix(b"\r")
             if lines:
@@ -82,6 +85,9 @@ class Connection(asyncio.Protocol):
             self.response.feed(data)
         except ConnectionError as error:
             self.close(error)
+        self._unread += len(data) * self._is_stream
+        if self._unread > UNREAD_BYTES_MAX:
+            self._transport.pause_reading()
         self._changed.set()
 
     def connection_lost(self, error: Exception | None) -> None:

@@ -10,6 +10,7 @@ import ssl
 import time
 import weakref
 from collections import deque
+from collections.abc import Iterator
 
 from ferry_queue.process import Identity, identity
 from ferry_queue.transport.addresses import Addresses
@@ -57,6 +58,21 @@ class Sockets:
             else:
                 connection.close()
         return response
+
+    def lines(
+        self, message: bytes, response: Response, first_limit: float, limit: float
+    ) -> Iterator[bytes]:
+        """Yields the complete lines of a response if it has the status 200; raises OSError."""
+        with self._connect(first_limit) as connection:
+            deadline, unsent, rest = time.monotonic() + first_limit, memoryview(message), b""
+            while unsent:
+                unsent = unsent[self._watch.block(connection, deadline, connection.send, unsent) :]
+            while not response.is_complete:
+                response.feed(self._watch.block(connection, deadline, connection.recv, 1 << 16))
+                if response.status == 200:
+                    *lines, rest = (rest + response.take_body()).split(b"\n")
+                    yield from lines
+                    deadline = time.monotonic() + limit
 
     def close(self) -> None:
         """Closes the idle connections."""

@@ -58,6 +58,7 @@ pub(in crate::tasks) async fn call_with_steps(
         ending = declared.within_hooks(&task, Box::pin(drive(pass.clone(), function, stop))) => ending,
         Ok(error) = stopped => Err(error),
     };
+    pass.update_output(ending.is_ok());
     if let Err(error) = &mut ending {
         Box::pin(pass.conclude(error)).await?;
     }

@@ -17,6 +17,7 @@ mod lives;
 mod map;
 mod matching;
 mod memory;
+mod output;
 mod pass;
 mod recorder;
 mod rest;

@@ -65,6 +65,7 @@ impl fmt::Debug for InFlight {
 
 impl Pass {
     pub(super) async fn send(&self, request: Request) -> Result<Reply, TaskError> {
+        self.update_output(false);
         match request {
             Request::Read(passed) => self.read(passed).await,
             Request::Append(records) => {
@@ -89,6 +90,9 @@ impl Pass {
     ) -> Result<bool, TaskError> {
         if let Some(captured) = &self.app.records {
             return captured.adopt(self.task.id, children).map(|()| true);
+        }
+        if self.task.live().add_to(None, &self.app.client, false).is_some() {
+            self.append(Vec::new()).await?;
         }
         let request = |client: &Client, lease| {
             trace.iter().fold(client.start_children(lease, &children), crate::Request::traceparent)
@@ -128,11 +132,14 @@ impl Pass {
         if let Some(captured) = &self.app.records {
             return records.into_iter().try_for_each(|it| captured.append(self.task.id, it));
         }
-        let body = ExtendRequest { records, ..ExtendRequest::default() };
+        // A replay would not repeat the chunks that precede a record.
+        let report = self.task.live().add_to(None, &self.app.client, false);
+        let body = ExtendRequest { records, report, ..ExtendRequest::default() };
         let extended = self.repeat(|client, lease| client.extend(lease, &body), &[]).await;
         if extended.map_err(rejected)?.cancelled {
             self.task.note_cancellation();
         }
+        self.task.live().confirm(body.report.as_ref());
         Ok(())
     }
 

@@ -189,8 +189,11 @@ impl<S> Context<S> {
                 id.occurrence
             );
             let started_at = Instant::now();
+            step.pass.update_output(true);
+            let running = self.live().begin_step(&id.name, id.occurrence);
             let ended: Result<T, BoxError> =
                 step.work(Box::pin(async { work(key).await.map_err(Into::into) })).await;
+            drop(running);
             let ms = bounded_millis(started_at.elapsed());
             let noted = match ended {
                 Ok(value) => step.succeed(&id, &value, ms).map(|it| result = Some(it)),
@@ -241,6 +244,9 @@ impl Handle<'_> {
             });
             new_record(RecordKind::Sleep, RETRY, Some(&value))
         });
+        if retry.is_none() || next_try.is_none() {
+            self.pass.task.live().fail_step(&id.name, id.occurrence, ms, &error.text);
+        }
         let failure = match (retry, next_try) {
             (Some(_), Some(record)) => {
                 let has_room = self.pass.change(|it| it.has_room_for_tries(1, TRY_RECORDS_MAX));

@@ -55,6 +55,7 @@ pub(super) struct Scheduler {
     pub(super) awaited: Vec<u64>,
     pub(super) uses: BTreeMap<(Method, String), Uses>,
     pub(super) replaced: Replaced,
+    pub(super) replaying: super::output::Replaying,
 
     pub(super) alarm: Arc<Alarm>,
     /// The task of the runtime that polls the function.

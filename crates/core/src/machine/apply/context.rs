@@ -15,11 +15,10 @@ use crate::event::EventName;
 use crate::machine::Machine;
 use crate::machine::queue::Admission;
 use crate::machine::select::Effort;
-use crate::machine::stats::{Count, PickupSample, QueueStats, became_ready};
+use crate::machine::stats::{Count, became_ready};
 use crate::machine::task::Task;
 use crate::machine::workers::Requester;
 use crate::row::CountersRow;
-use crate::view::QueueTotals;
 use crate::{Change, Effect, Entry, Feature};
 
 /// The state while an entry is applied, and the changes so far.
@@ -231,6 +230,9 @@ impl<'a> ApplyContext<'a> {
         if task.durable().is_some() {
             self.note_removal(Ending::of(id, &task));
         }
+        if let Some(output) = task.output() {
+ self.leave_output(id, output);
+ }
         self.remove_from_workflow(&task);
         self.note_removed_run(id, &task);
         self.changes.add_wakeups(&self.machine.queues, &task, &transition);
@@ -243,43 +245,5 @@ impl<'a> ApplyContext<'a> {
             self.changes.queues.insert(queue);
         }
         task
-    }
-
-    /// Updates the queue's statistics. During a transaction, the update is postponed until the
-    /// commit.
-    pub(crate) fn count(&mut self, queue: u32, count: Count) {
-        if let Some(undo_log) = &mut self.undo_log {
-            return undo_log.counts.push((queue, count));
-        }
-        let now = self.machine.now();
-        let stats = self.machine.stats.entry(queue).or_insert_with(|| QueueStats::new(now));
-        stats.count(now, count);
-    }
-
-    /// Adds a new lease to the queue's statistics.
-    pub(crate) fn count_lease(&mut self, task: &PickupSample, worker: Option<&str>) {
-        let (now, queue) = (self.machine.now(), task.queue);
-        let queues = &self.machine.queues;
-        let leased = queues.any(queue).leased();
-        let registered = |name: &str| queues.workers.by_name(name);
-        let slots = |name: &str| registered(name).map_or(1, |worker| worker.settings.slots.into());
-        let stats = self.machine.stats.entry(queue).or_insert_with(|| QueueStats::new(now));
-        stats.traffic.record_pickup(now, task.due, worker, slots, leased);
-        if let Some(due) = task.due {
-            let waited_ms = now.as_millis().saturating_sub(due.as_millis());
-            let wait = QueueTotals { waits: 1, waited_ms, ..QueueTotals::default() };
-            stats.totals.add(&wait);
-            self.machine.totals.add(&wait);
-        }
-    }
-
-    /// Adds events to the totals of all queues and, unless it was deleted, of their queue.
-    pub(crate) fn add_to_totals(&mut self, queue: u32, events: &QueueTotals) {
-        self.machine.totals.add(events);
-        if self.machine.queues.get(queue).is_some() {
-            let now = self.machine.now();
-            let stats = self.machine.stats.entry(queue).or_insert_with(|| QueueStats::new(now));
-            stats.totals.add(events);
-        }
     }
 }

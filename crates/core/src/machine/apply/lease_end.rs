@@ -6,6 +6,7 @@ use ferry_types::{LeaseToken, TaskId};
 
 use super::context::ApplyContext;
 use crate::command::OnLoss;
+use crate::machine::stats::TypeCount;
 use crate::machine::task::{Task, TaskState};
 use crate::{CountsAs, EventName, Feature, LeaseEnd, NextState, StateName};
 
@@ -67,7 +68,13 @@ impl ApplyContext<'_> {
                 CountsAs::LostLease => task.lose_lease(),
             }
         };
-        if is_fatal || self.is_last_attempt(id, counts_as) {
+        let is_dead = is_fatal || self.is_last_attempt(id, counts_as);
+        if counts_as != CountsAs::Nothing {
+            // Nobody knows for how long a lost attempt has run.
+            let is_known = reason == LeaseEnd::Failed;
+            self.count_attempt(id, |ms| TypeCount::Failed { ran_ms: ms.filter(|_| is_known), is_dead });
+        }
+        if is_dead {
             self.mark_dead(id, event, |task| {
                 count(task);
                 note(task);
@@ -113,6 +120,7 @@ impl ApplyContext<'_> {
 
     fn finish_lease(&mut self, id: TaskId, token: Option<LeaseToken>) -> StateName {
         if let Some(token) = token {
+            self.count_attempt(id, |ran_ms| TypeCount::Succeeded { ran_ms });
             self.succeed(id, token);
             return StateName::Succeeded;
         }

@@ -7,6 +7,7 @@
 mod cached_reply;
 mod change_set;
 mod context;
+mod counts;
 mod deadlines;
 mod dependencies;
 mod events;

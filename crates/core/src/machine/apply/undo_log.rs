@@ -7,7 +7,7 @@ use ferry_types::TaskId;
 use super::change_set::Savepoint;
 use super::context::ApplyContext;
 use crate::machine::queue::Queue;
-use crate::machine::stats::Count;
+use crate::machine::stats::{Count, TypeCount};
 use crate::machine::tables::Namespace;
 use crate::machine::task::Task;
 use crate::row::{CountersRow, WorkflowRow};
@@ -28,6 +28,7 @@ pub(crate) struct UndoLog {
     events: usize,
     /// Updates of the queues' statistics, which are applied on commit.
     pub(crate) counts: Vec<(u32, Count)>,
+    pub(crate) type_counts: Vec<(u32, Box<str>, TypeCount)>,
 }
 
 impl ApplyContext<'_> {
@@ -43,6 +44,7 @@ impl ApplyContext<'_> {
             changes: self.changes.savepoint(),
             events: self.events.len(),
             counts: Vec::new(),
+            type_counts: Vec::new(),
         });
     }
 
@@ -52,6 +54,9 @@ impl ApplyContext<'_> {
         self.changes.commit(undo_log.changes);
         for (queue, count) in undo_log.counts {
             self.count(queue, count);
+        }
+        for (queue, task_type, count) in undo_log.type_counts {
+            self.machine.types.count(self.machine.now(), queue, &task_type, count);
         }
     }
 

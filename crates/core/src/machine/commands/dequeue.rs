@@ -186,7 +186,7 @@ impl ApplyContext<'_> {
         if has_key_rate {
             self.change_key_tokens(id, |tokens, rate| tokens.consume(rate, started_at));
         }
-        self.count_lease(&sample, worker);
+        self.count_lease(id, &sample, worker);
         reply::Lease {
             task: id.get(),
             token: token.get(),

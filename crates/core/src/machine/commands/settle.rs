@@ -68,7 +68,14 @@ impl ApplyContext<'_> {
 
     /// Replaces the report of a task, unless the lease is invalid. The settlement that follows
     /// stores the task itself.
-    fn store_report(&mut self, lease: LeaseId, action: &Action, report: Report) {
+    fn store_report(&mut self, lease: LeaseId, action: &Action, mut report: Report) {
+        let has_only_output = report.has_only_output();
+        if let Some(output) = report.output.take() {
+            self.append_output(lease, *output);
+        }
+        if has_only_output {
+            return;
+        }
         let is_late = matches!(action, Action::Ack(Ack { late: true, .. }))
             && self.machine.has(Feature::PastLeases);
         let late = || self.machine.late_task(lease).filter(|_| is_late);

@@ -2,6 +2,7 @@
 
 mod rates;
 mod traffic;
+mod types;
 
 use ferry_types::Timestamp;
 
@@ -13,6 +14,7 @@ use crate::view::QueueTotals;
 use rates::Rates;
 
 pub(crate) use traffic::Traffic;
+pub(crate) use types::{TypeCount, TypeStats};
 
 #[derive(Debug)]
 pub(crate) struct QueueStats {

@@ -3,8 +3,8 @@
 use ferry_types::{TaskId, Timestamp};
 
 use super::{ShortTime, Task, TaskState};
-use crate::command::{Stage, Wake};
-use crate::row::{Durable, Life, RecordSpan};
+use crate::command::{Awaited, Stage, Wake};
+use crate::row::{Durable, Life, PastLeases, RecordSpan};
 
 impl Task {
     pub(crate) fn durable(&self) -> Option<&Durable> {
@@ -71,6 +71,14 @@ impl Task {
         self.durable().filter(|it| it.waits && matches!(self.state(), TaskState::Scheduled))
     }
 
+    pub(crate) fn awaits(&self, event: Awaited) -> bool {
+        self.durable_wait().is_some_and(|Durable { wake, room, .. }| match event {
+            Awaited::Sleep => *wake == Wake::default() && room.is_none(),
+            Awaited::Signal => wake.signals > 0,
+            Awaited::Children => wake.outcomes > 0,
+        })
+    }
+
     pub(crate) fn waits_for_room(&self) -> bool {
         self.durable().is_some_and(|it| it.room.is_some())
             && matches!(self.state(), TaskState::Scheduled | TaskState::Retrying)
@@ -109,8 +117,9 @@ impl Task {
         let has_failed = self.attempt > 0;
         self.change_past(|past| {
             past.lost = 0;
-            if !has_failed && past.leases().is_some_and(|it| it.payload_token == 0) {
-                past.set_leases(None);
+            if let Some(leases) = past.leases().filter(|it| !has_failed && it.payload_token == 0) {
+                let kept = PastLeases { output: leases.output, ..PastLeases::default() };
+                past.set_leases(leases.output.and(Some(&kept)));
             }
         });
     }

@@ -5,7 +5,7 @@ use prost::Message;
 
 use super::{PastAttempts, Task};
 use crate::command::OnLoss;
-use crate::row::PastLeases;
+use crate::row::{Output, PastLeases};
 
 /// Number of tokens that a task keeps. Part of the format: a change needs a feature.
 const TOKENS_MAX: usize = 25;
@@ -33,6 +33,10 @@ impl Task {
             change(&mut leases);
             past.set_leases(Some(&leases));
         });
+    }
+
+    pub(crate) fn output(&self) -> Option<Output> {
+        self.past_leases()?.output
     }
 
     pub(crate) fn on_loss(&self) -> Option<OnLoss> {

@@ -1,24 +1,30 @@
-//! Recent history of queues and of the cluster, for charts.
+//! The history of queues, task types and the cluster, for charts.
 //!
-//! Each node measures for itself and keeps the values in memory. Every ten seconds it reads the
+//! Each node measures for itself. Every ten seconds it reads the
 //! load of all queues from its state. The events of a step are the differences between two totals,
 //! so a new leader does not affect them.
 
 mod activities;
+mod file;
 mod timeline;
+mod types;
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use ferry_api::{Election, HistoryDocument, HistoryStep};
+use ferry_api::{Election, HistoryDocument, Period};
 use ferry_core::QueueLoad;
 use ferry_core::row::TimeOffset;
 use ferry_replica::Replica;
 use ferry_types::{NodeId, QueueName, Timestamp};
 use tokio::sync::watch;
 
+pub(crate) use file::ChartsFile;
 use timeline::{Sample, Timeline, step_ms};
+use types::Types;
+
+const PERIODS: [Period; 3] = [Period::Hour, Period::Day, Period::Month];
 
 /// Maximum number of elections that are kept.
 const ELECTIONS_MAX: usize = 1_000;
@@ -28,25 +34,59 @@ const QUEUES_PER_READ: usize = 500;
 
 pub(crate) struct History {
     measurements: Mutex<Measurements>,
+    types: Mutex<Types>,
     offset: watch::Receiver<TimeOffset>,
 }
 
 struct Measurements {
-    seconds: Timeline,
-    minutes: Timeline,
+    timelines: [Timeline; PERIODS.len()],
     elections: VecDeque<Election>,
 }
 
 impl History {
     /// Creates an empty history that begins at `now`.
     pub(crate) fn new(now: Timestamp, offset: watch::Receiver<TimeOffset>) -> Self {
-        let timeline = |step| Timeline::new(step, now.as_millis() / step_ms(step));
-        let measurements = Mutex::new(Measurements {
-            seconds: timeline(HistoryStep::TenSeconds),
-            minutes: timeline(HistoryStep::Minute),
-            elections: VecDeque::new(),
-        });
-        Self { measurements, offset }
+        let timelines = PERIODS.map(|period| Timeline::new(period, now.as_millis() / step_ms(period)));
+        Self::with(now, offset, (timelines, Types::default()))
+    }
+
+    /// Continues the history in a file, if there is one.
+    pub(crate) fn open(file: &ChartsFile, now: Timestamp, offset: watch::Receiver<TimeOffset>) -> Self {
+        match file.read() {
+            Some(saved) => Self::with(now, offset, saved),
+            None => Self::new(now, offset),
+        }
+    }
+
+    fn with(
+        now: Timestamp,
+        offset: watch::Receiver<TimeOffset>,
+        (timelines, mut types): ([Timeline; PERIODS.len()], Types),
+    ) -> Self {
+        types.resume(now);
+        let measurements = Mutex::new(Measurements { timelines, elections: VecDeque::new() });
+        Self { measurements, types: Mutex::new(types), offset }
+    }
+
+    /// Returns the time until the next write.
+    pub(crate) async fn save(self: Arc<Self>, file: ChartsFile) -> Duration {
+        let write = move || {
+            let bytes = ChartsFile::encode(&(&self.lock().timelines, &*self.types()));
+            file.write(&bytes).inspect_err(|error| tracing::debug!(%error, "cannot save the charts"))
+        };
+        let written = tokio::task::spawn_blocking(write).await;
+        written.ok().and_then(Result::ok).unwrap_or(file::INTERVAL_MIN)
+    }
+
+    /// Returns the history of the task types up to the present.
+    pub(crate) fn measure_types(&self, replica: &Replica) -> MutexGuard<'_, Types> {
+        let mut types = self.types();
+        types.measure(replica);
+        types
+    }
+
+    fn types(&self) -> MutexGuard<'_, Types> {
+        self.types.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the time series of a queue and its number, or of the whole cluster.
@@ -54,13 +94,10 @@ impl History {
         &self,
         node: NodeId,
         queue: Option<(QueueName, u32)>,
-        step: HistoryStep,
+        period: Period,
     ) -> HistoryDocument {
         let series = self.lock();
-        let timeline = match step {
-            HistoryStep::TenSeconds => &series.seconds,
-            HistoryStep::Minute => &series.minutes,
-        };
+        let timeline = &series.timelines[position(period)];
         let (queue, number) = queue.unzip();
         let first_at = timeline.first_at();
         let (events, tasks, waits) = timeline.load(number);
@@ -72,7 +109,7 @@ impl History {
             node,
             // The steps are even, so all of them have the current offset.
             first_at: Timestamp::from_millis(first_at.as_millis().saturating_sub(offset.ms)),
-            step_ms: step_ms(step),
+            step_ms: step_ms(period),
             events,
             tasks,
             waits,
@@ -85,12 +122,12 @@ impl History {
     /// Adds the values at the end of a step of ten seconds, or a gap if they are unknown.
     fn record(&self, number: u64, sample: Option<Sample>) {
         let sample = sample.map(Arc::new);
-        let mut series = self.lock();
-        let steps_per_minute = step_ms(HistoryStep::Minute) / step_ms(HistoryStep::TenSeconds);
-        if number.is_multiple_of(steps_per_minute) {
-            series.minutes.record(number / steps_per_minute, sample.clone());
+        for (timeline, period) in self.lock().timelines.iter_mut().zip(PERIODS) {
+            let steps = step_ms(period) / step_ms(Period::Hour);
+            if number.is_multiple_of(steps) {
+                timeline.record(number / steps, sample.clone());
+            }
         }
-        series.seconds.record(number, sample);
     }
 
     fn add_election(&self, election: Election) {
@@ -106,9 +143,24 @@ impl History {
     }
 }
 
+fn position(period: Period) -> usize {
+    PERIODS.iter().position(|it| *it == period).expect("all periods are listed")
+}
+
+/// Saves the history again and again, unless the disk needs its space for tasks.
+pub(crate) async fn keep(history: Arc<History>, file: ChartsFile, has_room: impl Fn() -> bool) {
+    let mut interval = file::INTERVAL_MIN;
+    loop {
+        tokio::time::sleep(interval).await;
+        if has_room() {
+            interval = Arc::clone(&history).save(file.clone()).await;
+        }
+    }
+}
+
 /// Measures until the replica stops.
 pub(crate) async fn run(replica: Replica, history: Arc<History>) {
-    let step_ms = step_ms(HistoryStep::TenSeconds);
+    let step_ms = step_ms(Period::Hour);
     let end_of_step = || {
         let end = Timestamp::from_millis((replica.now().as_millis() / step_ms + 1) * step_ms);
         tokio::time::Instant::now() + replica.until(end)
@@ -128,6 +180,7 @@ pub(crate) async fn run(replica: Replica, history: Arc<History>) {
                 // The clock may be slightly behind, because it follows that of the leader.
                 let number = (replica.now().as_millis() + step_ms / 2) / step_ms;
                 history.record(number, sample(&replica));
+                drop(history.measure_types(&replica));
                 next = end_of_step();
             }
         }
@@ -137,7 +190,7 @@ pub(crate) async fn run(replica: Replica, history: Arc<History>) {
 /// Measures the load of all queues. Returns `None` if the state of this node may be older than a
 /// step.
 fn sample(replica: &Replica) -> Option<Sample> {
-    replica.staleness().filter(|age| *age < HistoryStep::TenSeconds.duration())?;
+    replica.staleness().filter(|age| *age < Period::Hour.step())?;
     let mut queues: Vec<QueueLoad> = Vec::new();
     loop {
         let after = queues.last().map_or(0, |queue| queue.number);

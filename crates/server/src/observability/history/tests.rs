@@ -6,7 +6,7 @@ use ferry_replica::FsyncTimes;
 use super::timeline::QUEUES_MAX;
 use super::*;
 
-const STEP: u64 = step_ms(HistoryStep::TenSeconds);
+const STEP: u64 = step_ms(Period::Hour);
 /// Number of the step at which the tests begin. It is the first of a minute.
 const START: u64 = 180_000_000;
 
@@ -28,7 +28,7 @@ fn record(history: &History, step: u64, queues: &[QueueLoad]) {
 }
 
 /// Returns the series of queue 1.
-fn series(history: &History, step: HistoryStep) -> (EventSeries, TaskSeries) {
+fn series(history: &History, step: Period) -> (EventSeries, TaskSeries) {
     let queue = ("mail".parse().expect("the name is valid"), 1);
     let document = history.document(NodeId::new(1), Some(queue), step);
     (document.events, document.tasks)
@@ -51,12 +51,12 @@ fn events_are_differences_and_unknown_steps_are_gaps() {
     record(&history, 5, &[load(1, 96, 6)]);
     // The node was suspended.
     record(&history, 7, &[load(1, 99, 6)]);
-    let (events, tasks) = series(&history, HistoryStep::TenSeconds);
+    let (events, tasks) = series(&history, Period::Hour);
     assert_eq!(events.enqueued.len(), 360);
     assert_eq!(last(&events.enqueued), [Some(5), None, None, Some(1), None, None]);
     let ready = [Some(10), Some(10), None, Some(90), Some(90), None, Some(93)];
     assert_eq!(last(&tasks.ready), ready);
-    let all = history.document(NodeId::new(1), None, HistoryStep::TenSeconds);
+    let all = history.document(NodeId::new(1), None, Period::Hour);
     assert_eq!(all.first_at, Timestamp::from_millis((START + 7 - 359) * STEP));
     assert_eq!(last(&all.events.enqueued), [Some(5), None, None, Some(1), None, None]);
 }
@@ -67,11 +67,11 @@ fn new_queues_and_totals_that_were_reset_count_from_zero() {
     record(&history, 1, &[load(9, 4, 0)]);
     record(&history, 2, &[load(1, 100, 0), load(9, 4, 0)]);
     record(&history, 3, &[load(1, 3, 0), load(9, 4, 0)]);
-    let (events, _) = series(&history, HistoryStep::TenSeconds);
+    let (events, _) = series(&history, Period::Hour);
     assert_eq!(last(&events.enqueued), [Some(100), Some(3)]);
     // The queue is deleted. A new queue with its name has another number.
     record(&history, 4, &[load(9, 4, 0)]);
-    let (events, _) = series(&history, HistoryStep::TenSeconds);
+    let (events, _) = series(&history, Period::Hour);
     assert_eq!(last(&events.enqueued), [None]);
 }
 
@@ -79,7 +79,7 @@ fn new_queues_and_totals_that_were_reset_count_from_zero() {
 fn a_minute_contains_the_events_of_its_steps() {
     let history = history();
     (1..=18).for_each(|step| record(&history, step, &[load(1, step * 2, step)]));
-    let (events, tasks) = series(&history, HistoryStep::Minute);
+    let (events, tasks) = series(&history, Period::Day);
     assert_eq!(events.enqueued.len(), 1_440);
     assert_eq!(last(&events.enqueued), [Some(12), Some(12)]);
     assert_eq!(last(&tasks.ready), [Some(6), Some(12), Some(18)]);
@@ -89,7 +89,7 @@ fn a_minute_contains_the_events_of_its_steps() {
 fn old_points_are_removed() {
     let history = history();
     (1..=400).for_each(|step| record(&history, step, &[load(1, step, 0)]));
-    let (events, tasks) = series(&history, HistoryStep::TenSeconds);
+    let (events, tasks) = series(&history, Period::Hour);
     assert_eq!(events.enqueued, vec![Some(1); 360]);
     assert_eq!((tasks.ready[0], tasks.ready[359]), (Some(41), Some(400)));
 }
@@ -105,10 +105,10 @@ fn the_most_active_queues_have_series() {
     record(&history, 1, &queues(0, 1));
     record(&history, 2, &queues(0, 2));
     record(&history, 3, &queues(5, 3));
-    let (events, _) = series(&history, HistoryStep::TenSeconds);
+    let (events, _) = series(&history, Period::Hour);
     assert_eq!(last(&events.enqueued), [None], "all other queues are more active");
     record(&history, 4, &queues(1_005, 4));
-    let (events, _) = series(&history, HistoryStep::TenSeconds);
+    let (events, _) = series(&history, Period::Hour);
     assert_eq!(last(&events.enqueued), [Some(1_000)]);
     assert_eq!(history.lock().seconds.queues(), QUEUES_MAX);
 }

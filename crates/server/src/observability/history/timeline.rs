@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferry_api::{EventSeries, FsyncSeries, HistoryStep, Series, TaskSeries, WaitSeries};
+use ferry_api::{EventSeries, FsyncSeries, Period, Series, TaskSeries, WaitSeries};
 use ferry_core::{QueueLoad, QueueTotals};
 use ferry_replica::FsyncTimes;
 use ferry_types::Timestamp;
+use serde::{Deserialize, Serialize};
 
-/// Maximum number of queues with time series, which need 94 KB for each queue.
+/// Maximum number of queues with time series, which need 131 KB for each queue.
 pub(super) const QUEUES_MAX: usize = 200;
 
 /// Part of a queue's activity that is forgotten with each step.
@@ -29,11 +30,13 @@ pub(super) struct Sample {
 }
 
 /// The time series of all queues with one step.
+#[derive(Serialize, Deserialize)]
 pub(super) struct Timeline {
-    step: HistoryStep,
+    period: Period,
     /// Number of the last step, counted from 1970.
     last: u64,
     /// The sample of the last step, if there is one.
+    #[serde(skip)]
     previous: Option<Arc<Sample>>,
     cluster: Ring<LOAD_VALUES>,
     fsyncs: Ring<2>,
@@ -41,6 +44,7 @@ pub(super) struct Timeline {
     queues: BTreeMap<u32, QueueSeries>,
 }
 
+#[derive(Serialize, Deserialize)]
 struct QueueSeries {
     ring: Ring<LOAD_VALUES>,
     /// Sum of the latest events. Older events count less.
@@ -49,10 +53,10 @@ struct QueueSeries {
 
 impl Timeline {
     /// Creates empty series. `last` is the number of the step before the first one.
-    pub(super) fn new(step: HistoryStep, last: u64) -> Self {
-        let points = step.points();
+    pub(super) fn new(period: Period, last: u64) -> Self {
+        let points = period.points();
         let (cluster, fsyncs) = (Ring::new(points), Ring::new(points));
-        Self { step, last, previous: None, cluster, fsyncs, queues: BTreeMap::new() }
+        Self { period, last, previous: None, cluster, fsyncs, queues: BTreeMap::new() }
     }
 
     /// Adds the sample at the end of a step, or a gap if it is `None`. `number` counts the steps
@@ -63,14 +67,14 @@ impl Timeline {
         }
         if number < self.last {
             // After a restart, a node adopts the time of the leader, which may be earlier.
-            *self = Self::new(self.step, number - 1);
+            *self = Self::new(self.period, number - 1);
         }
         let missing = number - self.last - 1;
         self.last = number;
         if missing > 0 {
             self.previous = None;
         }
-        for _ in 0..missing.min(self.step.points() as u64) {
+        for _ in 0..missing.min(self.period.points() as u64) {
             self.add_gap();
         }
         match &sample {
@@ -127,7 +131,7 @@ impl Timeline {
                 }
                 self.queues.remove(&quietest);
             }
-            let ring = Ring::new(self.step.points());
+            let ring = Ring::new(self.period.points());
             self.queues.insert(number, QueueSeries { ring, activity: 0 });
         }
         self.queues.get_mut(&number)
@@ -135,13 +139,13 @@ impl Timeline {
 
     /// Returns the time of the first point of all series.
     pub(super) fn first_at(&self) -> Timestamp {
-        let first = (self.last + 1).saturating_sub(self.step.points() as u64);
-        Timestamp::from_millis(first * step_ms(self.step))
+        let first = (self.last + 1).saturating_sub(self.period.points() as u64);
+        Timestamp::from_millis(first * step_ms(self.period))
     }
 
     /// Returns the series of a queue, or of the whole cluster if `queue` is `None`.
     pub(super) fn load(&self, queue: Option<u32>) -> (EventSeries, TaskSeries, WaitSeries) {
-        let none = Ring::new(self.step.points());
+        let none = Ring::new(self.period.points());
         let ring = match queue {
             Some(number) => self.queues.get(&number).map_or(&none, |series| &series.ring),
             None => &self.cluster,
@@ -169,8 +173,8 @@ impl Timeline {
     }
 }
 
-pub(super) const fn step_ms(step: HistoryStep) -> u64 {
-    step.duration().as_secs() * 1_000
+pub(super) const fn step_ms(period: Period) -> u64 {
+    period.step().as_secs() * 1_000
 }
 
 fn find(queues: &[QueueLoad], number: u32) -> Option<&QueueLoad> {
@@ -208,32 +212,31 @@ fn value(number: impl TryInto<u32>) -> u32 {
 }
 
 /// The latest points, with `N` values each.
+#[derive(Serialize, Deserialize)]
 struct Ring<const N: usize> {
-    points: VecDeque<[u32; N]>,
+    values: VecDeque<u32>,
     points_max: usize,
 }
 
 impl<const N: usize> Ring<N> {
     fn new(points_max: usize) -> Self {
-        Self { points: VecDeque::new(), points_max }
+        Self { values: VecDeque::new(), points_max }
     }
 
     fn push(&mut self, point: [u32; N]) {
-        if self.points.is_empty() {
-            self.points.reserve_exact(self.points_max);
-        }
-        if self.points.len() == self.points_max {
-            self.points.pop_front();
-        }
-        self.points.push_back(point);
+        let kept = N * (self.points_max - 1);
+        self.values.drain(..self.values.len().saturating_sub(kept));
+        self.values.reserve_exact(kept + N - self.values.len());
+        self.values.extend(point);
     }
 
     /// Returns a series for each value. They end with the last point and have the full length.
     fn series(&self) -> [Series; N] {
-        let missing = self.points_max - self.points.len();
+        let missing = self.points_max - self.values.len() / N;
         std::array::from_fn(|index| {
-            let known = |point: &[u32; N]| Some(point[index]).filter(|value| *value != UNKNOWN);
-            std::iter::repeat_n(None, missing).chain(self.points.iter().map(known)).collect()
+            let values = self.values.iter().skip(index).step_by(N);
+            let known = values.map(|value| Some(*value).filter(|value| *value != UNKNOWN));
+            std::iter::repeat_n(None, missing).chain(known).collect()
         })
     }
 }

@@ -3,18 +3,19 @@
 use axum::response::Response;
 use ferry_api::{
     ChildrenRequest, Code, EnqueuedTask, EnqueuedTasks, RecordDocument, RecordList,
-    RetryChildrenRequest, SignalRequest, TaskBatch,
+    RetryChildrenRequest, SignalRequest, StepDocument, TaskBatch,
 };
 use ferry_core::command::{Enqueue, Record, RetryChildren, Signal, StartChildren};
 use ferry_core::rejection::LeaseNotFound;
-use ferry_core::row::RecordSpan;
+use ferry_core::row::{Output, RecordSpan};
 use ferry_core::{Machine, Rejection};
+use ferry_replica::Replica;
 use ferry_types::{LeaseId, LogIndex, Permission, QueueName, TaskId};
 use hyper::StatusCode;
 
 use super::traceparent;
 use crate::access::{self, Grants};
-use crate::operations::{prepare_read, propose, read_records};
+use crate::operations::{prepare_read, propose, read_disk, read_records};
 use crate::request::{ApiRequest, PathParam};
 use crate::response::{ApiError, Exit};
 use crate::state::Services;
@@ -106,11 +107,30 @@ async fn list(
                 };
                 access::filter_records(valid, queue.as_str()).into_iter().map(|it| it.1).collect()
             }
-            None => all,
+            None => {
+                list.open_steps = open_steps(services, request, selection.task, &all).await?;
+                all
+            }
         };
         list.now = offset.real(now);
         return Ok(freshness.json(index, &list));
     }
+}
+
+async fn open_steps(
+    services: &Services,
+    request: &ApiRequest,
+    id: TaskId,
+    records: &[RecordDocument],
+) -> Result<Vec<StepDocument>, ApiError> {
+    let (index, task) = services.replica.view(|index, machine| (index, machine.task(id)));
+    let Some(task) = task.filter(|it| it.output.is_some_and(|it| it.step_reports > 0)) else {
+        return Ok(Vec::new());
+    };
+    let read = move |disk: &Replica| disk.output(id, &[Output::STEPS_SLOT]);
+    let row = read_disk(services, request, index, read).await?.pop().unwrap_or_default();
+    let valid: Vec<_> = RecordDocument::without_void(records.to_vec()).into_iter().map(|it| it.1).collect();
+    Ok(translate::open_steps(row, &task, &valid, services.replica.time_offset()))
 }
 
 fn no_failed_records(index: LogIndex) -> ApiError {
@@ -144,6 +164,7 @@ async fn signal(
 ) -> Result<Response, Exit> {
     let build = || {
         let signal: SignalRequest = request.json()?;
+        request.query.flag("audit", false)?;
         signal.check()?;
         if signal.unique.is_some() == target.queue.is_empty() {
             return Err(ApiError::invalid(

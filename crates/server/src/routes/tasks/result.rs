@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::response::Response;
 use ferry_api::{Code, TaskDocument};
+use ferry_replica::Until;
 use ferry_types::{LogIndex, TaskId};
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
@@ -33,7 +34,7 @@ pub(in crate::routes) async fn get(
         wait.map(|_| NodeServices::reserve(&services.long_requests, &request)).transpose()?;
     // Subscribed before the task is read, so that its end is not missed.
     let subscription = match wait {
-        Some(_) => Some(services.replica.wait_for_task(id).ok_or_else(too_many_waiters)?),
+        Some(_) => Some(services.replica.wait_for_task(id, Until::End).ok_or_else(too_many_waiters)?),
         None => None,
     };
     let deadline = request.received_at + request.timeout;
@@ -46,7 +47,7 @@ pub(in crate::routes) async fn get(
         }
         while !task.state.is_finished() && Instant::now() < until {
             tokio::select! {
-                ended = timeout_at(until, subscription.ended()) => if ended.is_err() {
+                ended = timeout_at(until, subscription.woken()) => if ended.is_err() {
                     // The state of this node may have become stale while it waited.
                     let deadline = until + request.timeout;
                     freshness = prepare_local_read(&services, &request, deadline).await?;
@@ -69,8 +70,8 @@ pub(in crate::routes) async fn get(
     Ok(response)
 }
 
-fn too_many_waiters() -> ApiError {
-    let detail = "too many requests are waiting for results on this node; try again later or use \
+pub(super) fn too_many_waiters() -> ApiError {
+    let detail = "too many requests are waiting for tasks on this node; try again later or use \
                   another node";
     ApiError::new(Code::TooManyWaiters, detail).retry_after_ms(1_000)
 }

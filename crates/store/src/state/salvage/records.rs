@@ -56,7 +56,7 @@ pub(super) fn repair(state: &State) -> Result<(), StoreError> {
     // The records of a removed task may wait for its failure task.
     let mut left = BTreeSet::new();
     retain(&db, Keyspace::Leftover, |row: &mut LeftoverRow| {
-        left.extend((row.records > 0).then_some(row.task));
+        left.extend((row.key().0 == LeftoverRow::RECORDS).then_some(row.task));
         true
     })?;
     retain(&db, Keyspace::Record, |row: &mut RecordRow| {

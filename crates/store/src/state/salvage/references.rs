@@ -73,7 +73,7 @@ pub(super) fn remove_tasks_without_payload(db: &Db) -> Result<Vec<TaskId>, Store
     db.flush().map(|()| removed)
 }
 
-/// Deletes the errors and histories of lost tasks.
+/// Deletes the errors, histories and output of lost tasks.
 pub(super) fn remove_spilled_rows(db: &Db) -> Result<(), StoreError> {
     let (mut tasks, mut shared) = (BTreeSet::new(), BTreeSet::new());
     retain(db, Keyspace::Task, |task: &mut TaskRow| {
@@ -81,7 +81,7 @@ pub(super) fn remove_spilled_rows(db: &Db) -> Result<(), StoreError> {
         shared.extend(task.failed.as_ref().and_then(|it| Some(error_key(it.error_key?))));
         true
     })?;
-    for keyspace in [Keyspace::Error, Keyspace::History] {
+    for keyspace in [Keyspace::Error, Keyspace::History, Keyspace::Output] {
         load::scan(db, keyspace, |key, _| {
             let is_used =
                 key.get(1..9).is_some_and(|id| tasks.contains(id)) || shared.contains(key);

@@ -1,4 +1,4 @@
-//! Cancels the children and deletes the records that tasks have left, a bounded number per entry (I11).
+//! Cancels the children and deletes the records and output that tasks have left, a bounded number per entry (I11).
 
 use ferry_types::TaskId;
 use ferry_types::limits::DUE_PER_ENTRY_MAX;
@@ -14,7 +14,7 @@ impl Machine {
     /// Adds work for the next entries, or keeps records while a failure task reads them.
     pub(crate) fn add_leftover(&mut self, row: LeftoverRow) {
         let is_read =
-            row.records > 0 && self.tasks.record_readers(TaskId::new(row.task)).next().is_some();
+            row.key().0 == LeftoverRow::RECORDS && self.tasks.record_readers(TaskId::new(row.task)).next().is_some();
         let rows = if is_read { &mut self.kept_records } else { &mut self.leftovers };
         rows.insert(row.key(), row);
     }
@@ -47,7 +47,7 @@ impl ApplyContext<'_> {
             self.machine.add_leftover(row);
         }
         for id in changes.unread.drain(..) {
-            if let Some(row) = self.machine.kept_records.remove(&(true, id.get())) {
+            if let Some(row) = self.machine.kept_records.remove(&(LeftoverRow::RECORDS, id.get())) {
                 self.machine.add_leftover(row);
             }
         }
@@ -65,7 +65,11 @@ impl ApplyContext<'_> {
             let numbers =
                 RecordSpan { first: row.first.wrapping_add(row.records), count, inherited: 0 };
             self.work.add(TASK_STEPS * u64::from(count));
-            self.record_changes().deleted.push((id, numbers));
+            if row.is_output {
+                self.record_changes().deleted_output.push((id, row.records..row.records + count));
+            } else {
+                self.record_changes().deleted.push((id, numbers));
+            }
             row.records > 0
         };
         self.machine.leftovers.extend(has_more.then_some((key, row)));

@@ -2,9 +2,11 @@
 
 mod leftovers;
 mod outcomes;
+mod output;
 mod revivals;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use ferry_types::TaskId;
 
@@ -13,12 +15,12 @@ use super::work::TASK_STEPS;
 use crate::command::Record;
 use crate::machine::task::{Task, TaskState};
 use crate::rejection::RecordsFull;
-use crate::row::{Durable, LeftoverRow, RecordRow, RecordSpan};
+use crate::row::{Durable, LeftoverKey, LeftoverRow, OutputRow, RecordRow, RecordSpan};
 use crate::{Change, EventName, Feature, Machine, Rejection};
 
 pub(super) use outcomes::Ending;
 
-/// The changes of an entry that concern records.
+/// The changes of an entry that concern records and output.
 #[derive(Debug, Default)]
 pub(super) struct RecordChanges {
     appended: Vec<RecordRow>,
@@ -26,10 +28,13 @@ pub(super) struct RecordChanges {
     outcomes: Vec<(TaskId, Record)>,
     /// These become a part of the state at the end of the entry.
     new_leftovers: Vec<LeftoverRow>,
-    changed_leftovers: BTreeSet<(bool, u64)>,
+    changed_leftovers: BTreeSet<LeftoverKey>,
     /// Tasks whose records have lost a reader, even if a transaction has undone that.
     unread: Vec<TaskId>,
     deleted: Vec<(TaskId, RecordSpan)>,
+    /// By task and slot. Transactions have no output.
+    output: BTreeMap<(TaskId, u32), Option<OutputRow>>,
+    deleted_output: Vec<(TaskId, Range<u32>)>,
 }
 
 impl RecordChanges {
@@ -47,12 +52,20 @@ impl RecordChanges {
     pub(super) fn store(mut self, machine: &Machine, changes: &mut Vec<Change>) {
         self.appended.retain(|row| {
             machine.tasks.get(TaskId::new(row.task)).is_some()
-                || machine.kept_records.contains_key(&(true, row.task))
+                || machine.kept_records.contains_key(&(LeftoverRow::RECORDS, row.task))
         });
         changes.extend((!self.appended.is_empty()).then_some(Change::PutRecords(self.appended)));
         changes.extend(
             self.deleted.into_iter().map(|(id, numbers)| Change::DeleteRecords(id, numbers)),
         );
+        // The leftover of a removed task deletes all its slots.
+        self.output.retain(|(id, _), _| machine.tasks.get(*id).is_some());
+        changes.extend(self.output.into_iter().map(|((id, slot), row)| match row {
+            Some(row) => Change::PutOutput(id, slot, row),
+            None => Change::DeleteOutput(id, slot..slot + 1),
+        }));
+        let deleted = self.deleted_output.into_iter();
+        changes.extend(deleted.map(|(id, slots)| Change::DeleteOutput(id, slots)));
         changes.extend(self.changed_leftovers.into_iter().map(|key| {
             machine
                 .leftovers

@@ -53,7 +53,7 @@ impl ApplyContext<'_> {
         let has_open_child =
             || self.machine.has(Feature::Revivals) && self.machine.next_open_child(id).is_some();
         if is_abandoned && (durable.unfinished_children() > 0 || has_open_child()) {
-            self.leave(LeftoverRow { task: id.get(), records: 0, first: 0 });
+            self.leave(LeftoverRow { task: id.get(), ..LeftoverRow::default() });
         }
         if !durable.owes_outcome {
             return;
@@ -85,6 +85,7 @@ impl ApplyContext<'_> {
                 task: ending.id.get(),
                 records: ending.durable.records,
                 first: ending.life.first_record,
+ is_output: false,
             });
         }
         self.note_ending(ending);

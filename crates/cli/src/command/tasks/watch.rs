@@ -1,0 +1,105 @@
+//! Follows a task until its end.
+
+use std::io::{self, IsTerminal, Write};
+
+use clap::Args;
+use ferry_api::{Chunk, StepDocument, TaskDocument, TaskState, WatchEvent, error_summary, escape_line, escape_lines};
+use ferry_client::Client;
+use ferry_types::{LeaseToken, TaskId};
+
+use crate::arguments::Global;
+use crate::document::one_line;
+use crate::failure::Failure;
+
+#[derive(Debug, Args)]
+pub(super) struct Watch {
+    /// Task id
+    task: TaskId,
+    /// Leave out the chunks of output up to this number
+    #[arg(long, value_name = "N")]
+    after: Option<u64>,
+}
+
+/// Prints the output of a task to stdout, and everything else to stderr.
+#[derive(Default)]
+struct Printer {
+    /// True while the last line of the output has no line break.
+    is_in_line: bool,
+    token: Option<LeaseToken>,
+    /// The last descriptions of the state, the progress and the children.
+    known: [String; 3],
+}
+
+impl Watch {
+    pub(super) async fn run(self, client: &Client, global: &Global) -> Result<(), Failure> {
+        let mut watch = client.watch(self.task).after(self.after.unwrap_or(0).to_string());
+        let (mut printer, mut last) = (Printer::default(), None);
+        while let Some(json) = watch.next_json().await? {
+            let event: WatchEvent = ferry_api::read_response(json.get().as_bytes()).unwrap_or_default();
+            if global.output().json { global.output().document(&json)? } else { printer.print(&event)? }
+            last = if event.removed { None } else { event.task.or(last) };
+        }
+        match last {
+            Some(task) if task.state == TaskState::Succeeded => Ok(()),
+            Some(task) => Err(Failure::new(format!("{} is {}", task.id, task.state))),
+            None => Err(Failure::new(format!("{} was removed", self.task))),
+        }
+    }
+}
+
+impl Printer {
+    fn print(&mut self, event: &WatchEvent) -> io::Result<()> {
+        if let Some(chunk) = &event.chunk {
+            self.chunk(chunk)?;
+        }
+        let gap = event.gap.map(|gap| format!("chunks {} to {} were dropped", gap.first, gap.last));
+        let mut notes = Vec::from_iter(gap.into_iter().chain(event.step.as_ref().map(step)));
+        for (known, text) in self.known.iter_mut().zip(event.task.as_deref().map(task).unwrap_or_default()) {
+            if !text.is_empty() && *known != text {
+                known.clone_from(&text);
+                notes.push(text);
+            }
+        }
+        // The end comes last.
+        notes.reverse();
+        notes.iter().try_for_each(|note| self.note(note))
+    }
+
+    fn chunk(&mut self, chunk: &Chunk) -> io::Result<()> {
+        if self.token.replace(chunk.token).is_some_and(|token| token != chunk.token) {
+            self.note(&format!("the output goes on with a new lease, in attempt {}", chunk.attempt))?;
+        }
+        let json = chunk.value.get();
+        let text = serde_json::from_str(json).unwrap_or_else(|_| one_line(json) + "\n");
+        self.is_in_line = text.chars().last().map_or(self.is_in_line, |last| last != '\n');
+        let mut stdout = io::stdout().lock();
+        stdout.write_all(escape_lines(&text).as_bytes())?;
+        stdout.flush()
+    }
+
+    fn note(&mut self, text: &str) -> io::Result<()> {
+        let begins_line = std::mem::take(&mut self.is_in_line) && io::stdout().is_terminal();
+        writeln!(io::stderr(), "{}[{}]", if begins_line { "\n" } else { "" }, escape_line(text))
+    }
+}
+
+fn step(step: &StepDocument) -> String {
+    let error = step.error.as_deref().map(|error| format!(": {}", error_summary(error)));
+    format!("step {} {}{}", step.name, <&str>::from(step.state), error.unwrap_or_default())
+}
+
+fn task(task: &TaskDocument) -> [String; 3] {
+    let has_failed = matches!(task.state, TaskState::Retrying | TaskState::Dead);
+    let error = task.last_error.as_deref().filter(|_| has_failed).map(error_summary);
+    let detail = task.result.as_ref().map(|it| one_line(it.get())).or(error).map(|it| format!(": {it}"));
+    let attempt = Some(task.attempt).filter(|it| *it > 1).map(|it| format!(" in attempt {it}"));
+    let state = if task.wake.is_some() { "waiting".into() } else { task.state.to_string() };
+    let progress = task.report.as_ref().and_then(|it| it.progress.as_ref());
+    let ended = task.children - task.unfinished_children;
+    [
+        Some(format!("{state}{}{}", attempt.unwrap_or_default(), detail.unwrap_or_default())),
+        progress.map(|it| format!("progress {}", one_line(it.get()))),
+        (task.children > 0).then(|| format!("{ended} of {} children have ended", task.children)),
+    ]
+    .map(Option::unwrap_or_default)
+}

@@ -1,0 +1,258 @@
+//! Streams the changes of one task as server-sent events.
+//!
+//! A stream keeps only its position. When the task changes, it reads what is new from the state, so a
+//! reader that stalls has no backlog, and delays nobody.
+
+mod output;
+
+use std::convert::Infallible;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io::Write;
+use std::str::FromStr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ferry_api::{StepDocument, TaskDocument, WatchEvent};
+use ferry_core::row::{Output, RecordSpan};
+use ferry_core::{Machine, StateName, TaskView};
+use ferry_replica::{Replica, TaskWaiter};
+use ferry_store::StoreError;
+use ferry_types::TaskId;
+use futures::{Stream, stream};
+use tokio::time::{Instant, timeout};
+
+use super::event_stream::KEEP_ALIVE_INTERVAL;
+use crate::access::{Grants, Standing};
+use crate::request::ApiRequest;
+use crate::response::ApiError;
+use crate::state::Services;
+use crate::translate;
+
+/// Interval at which a silent stream checks its API key, and that its node has a leader.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Number of records that are read at once.
+const RECORDS_MAX: u32 = 256;
+/// Number of the latest records in which a stream looks for the end of an open step.
+const RECENT_RECORDS: u32 = 32;
+const DISK_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The id of an event.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Position {
+    /// The number of the last chunk.
+    pub(crate) chunk: u64,
+    /// The number of the next record.
+    record: u32,
+}
+
+impl FromStr for Position {
+    type Err = std::num::ParseIntError;
+
+    fn from_str(id: &str) -> Result<Self, Self::Err> {
+        let (chunk, record) = id.split_once('.').unwrap_or((id, "0"));
+        Ok(Self { chunk: chunk.parse()?, record: record.parse()? })
+    }
+}
+
+/// The part of a task that a caller may watch.
+pub(crate) struct Watched {
+    pub(crate) task: TaskView,
+    has_payload: bool,
+    span: RecordSpan,
+    /// Leases from this token on were taken in a queue that the caller may not read.
+    hidden_from: u64,
+}
+
+impl Watched {
+    /// Returns a task, or a dead letter as it was when it died.
+    ///
+    /// # Errors
+    /// The caller may not read the task, but has another permission for its queue.
+    pub(crate) fn find(machine: &Machine, grants: &Grants<'_>, id: TaskId) -> Result<Option<Self>, ApiError> {
+        if let Some(death) = grants.only_death(machine, id) {
+            let hidden_from = death.task.moved.as_ref().map_or(0, |moved| moved.first_token);
+            let (task, has_payload) = (death.task, death.has_payload);
+            return Ok(Some(Self { task, has_payload, span: RecordSpan::default(), hidden_from }));
+        }
+        let find = |id| {
+            let task = machine.death(id).map(|death| death.task).or_else(|| machine.task(id))?;
+            Some(Self { task, has_payload: true, span: machine.record_span(id)?, hidden_from: u64::MAX })
+        };
+        Ok(grants.visible_task(machine, id)?.and_then(find))
+    }
+}
+
+/// The events that a stream has sent.
+#[derive(Clone, Copy, Default)]
+struct Sent {
+    position: Position,
+    /// The block of the next row of output, once that is known.
+    block: Option<u64>,
+    step_reports: u64,
+    /// The digest of the last task.
+    task: Option<u64>,
+    /// True if the last read has left nothing.
+    is_complete: bool,
+    has_ended: bool,
+}
+
+/// Writes events, each with the position after it.
+struct Events {
+    text: Vec<u8>,
+    sent: Sent,
+}
+
+pub(crate) struct Watch {
+    services: Services,
+    standing: Standing,
+    id: TaskId,
+    waiter: TaskWaiter,
+    sent: Sent,
+}
+
+impl Watch {
+    pub(crate) fn new(services: Services, request: &ApiRequest, id: TaskId, waiter: TaskWaiter, after: Position) -> Self {
+        let sent = Sent { position: after, ..Sent::default() };
+        Self { services, standing: Standing::of(request), id, waiter, sent }
+    }
+
+    pub(crate) fn into_chunks(self) -> impl Stream<Item = Result<Bytes, Infallible>> {
+        stream::unfold(self, |mut watch| async {
+            let text = watch.next().await?;
+            Some((Ok(text), watch))
+        })
+    }
+
+    /// Returns `None` at the end. Unless the last event says so, the client then tries another node.
+    async fn next(&mut self) -> Option<Bytes> {
+        let keep_alive_at = Instant::now() + KEEP_ALIVE_INTERVAL;
+        while !self.sent.has_ended && !self.services.stopping.is_cancelled() {
+            if self.sent.is_complete {
+                let woken = timeout(CHECK_INTERVAL, self.waiter.woken());
+                if self.services.stopping.run_until_cancelled(woken).await?.is_err() {
+                    if !self.services.replica.is_caught_up() || !self.standing.holds(&self.services) {
+                        return None;
+                    }
+                    if Instant::now() >= keep_alive_at {
+                        return Some(Bytes::from_static(b": alive\n\n"));
+                    }
+                    continue;
+                }
+            }
+            // Boxed, so that a stream that waits needs no memory for it.
+            let events = Box::pin(self.read()).await?;
+            self.sent = events.sent;
+            if !events.text.is_empty() {
+                return Some(events.text.into());
+            }
+        }
+        None
+    }
+
+    async fn read(&self) -> Option<Events> {
+        let (replica, id) = (self.services.replica.clone(), self.id);
+        let (index, watched) = self.standing.view(&self.services, |index, machine, grants| {
+            Some((index, Watched::find(machine, grants, id).ok()?))
+        })??;
+        let mut events = Events { text: Vec::new(), sent: self.sent };
+        let Some(watched) = watched else {
+            events.add(|event| (event.removed, event.end) = (true, true));
+            return Some(events);
+        };
+        replica.applied(index, DISK_TIMEOUT).await.ok()?;
+        let read = move || events.read(&replica, watched).map(|()| events);
+        // If the disk fails, the node stops anyway.
+        let events = tokio::task::spawn_blocking(read).await.ok()?.ok()?;
+        // The rows of a task that was removed meanwhile must not pass for its end without a result.
+        let is_gone = || self.services.replica.view(|_, machine| machine.queue_of_task(id).is_none());
+        if events.sent.has_ended && is_gone() {
+            return Some(Events { text: Vec::new(), sent: Sent { is_complete: false, ..self.sent } });
+        }
+        Some(events)
+    }
+}
+
+impl Events {
+    fn add(&mut self, fill: impl FnOnce(&mut WatchEvent)) {
+        let mut event = WatchEvent::default();
+        fill(&mut event);
+        self.sent.has_ended = event.end;
+        let Position { chunk, record } = self.sent.position;
+        write!(self.text, "id: {chunk}.{record}\ndata: ").expect("a vector accepts all bytes");
+        let start = self.text.len();
+        serde_json::to_writer(&mut self.text, &event).expect("API types can be written as JSON");
+        // The JSON of users can have line breaks between its tokens.
+        self.text[start..].iter_mut().filter(|it| matches!(it, b'\n' | b'\r')).for_each(|it| *it = b' ');
+        self.text.extend(b"\n\n");
+    }
+
+    /// Adds a bounded part of what is new. The end of the task comes last.
+    fn read(&mut self, replica: &Replica, watched: Watched) -> Result<(), StoreError> {
+        let has_all_steps = self.read_steps(replica, &watched)?;
+        let has_all_output = self.read_output(replica, &watched)?;
+        self.sent.is_complete = has_all_steps && has_all_output;
+        let is_finished = watched.task.state.is_finished();
+        if is_finished && !self.sent.is_complete {
+            return Ok(());
+        }
+        let task = document(replica, watched.task, watched.has_payload && self.sent.task.is_none())?;
+        let digest = Some(digest(&task));
+        if std::mem::replace(&mut self.sent.task, digest) != digest || is_finished {
+            self.add(|event| (event.task, event.end) = (Some(Box::new(task)), is_finished));
+        }
+        Ok(())
+    }
+
+    /// Returns false if more records follow.
+    fn read_steps(&mut self, replica: &Replica, watched: &Watched) -> Result<bool, StoreError> {
+        let Watched { task, span, .. } = watched;
+        // A task that starts over has dropped the records at an older position.
+        let done = Some(self.sent.position.record.wrapping_sub(span.first)).filter(|it| *it <= span.count);
+        let start = done.unwrap_or(0).max(span.inherited);
+        let end = span.count.min(start + RECORDS_MAX);
+        let reports = task.output.map_or(0, |output| output.step_reports);
+        let has_open = end == span.count && reports != self.sent.step_reports;
+        let first = if has_open { start.min(end.saturating_sub(RECENT_RECORDS)) } else { start };
+        let part = RecordSpan { first: span.number(first), count: end - first, inherited: 0 };
+        let records = if first < end { replica.records(task.id, part)? } else { None };
+        let document = |record| translate::record_document(record, replica.time_offset());
+        let records: Vec<_> = records.into_iter().flatten().map(document).collect();
+        for (position, record) in (first..).zip(&records).filter(|(at, _)| *at >= start) {
+            self.sent.position.record = span.number(position + 1);
+            if let Some(step) = StepDocument::of_record(record) {
+                self.add(|event| event.step = Some(step));
+            }
+        }
+        self.sent.position.record = span.number(end);
+        if has_open {
+            self.sent.step_reports = reports;
+            let rows = replica.output(task.id, &[Output::STEPS_SLOT])?;
+            for row in rows.into_iter().filter(|row| row.token < watched.hidden_from) {
+                for step in translate::open_steps(row, task, &records, replica.time_offset()) {
+                    self.add(|event| event.step = Some(step));
+                }
+            }
+        }
+        Ok(end == span.count)
+    }
+}
+
+fn document(replica: &Replica, mut view: TaskView, with_payload: bool) -> Result<TaskDocument, StoreError> {
+    let (id, offset) = (view.id, replica.time_offset());
+    replica.read_errors(view.spilled_errors())?;
+    let payload = if with_payload { replica.payloads(&[id])?.pop().flatten() } else { None };
+    let result = if view.state == StateName::Succeeded { replica.result(id)? } else { None };
+    let report = if view.has_report { replica.report(id)? } else { None };
+    let report = report.map(|row| translate::report_document(row, offset));
+    Ok(TaskDocument { report, ..translate::task_document(view, payload, result, offset) })
+}
+
+/// Covers the fields whose changes are worth an event. Extensions of the lease are not.
+fn digest(task: &TaskDocument) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    let report = task.report.as_ref().map(|it| (it.progress.as_ref().map(|it| it.get()), &it.log));
+    let times = [Some(task.enqueued_at), task.run_at, task.started_at].map(|at| at.map(|at| at.as_millis()));
+    (task.state as u8, task.attempt, task.queue.as_str(), task.priority, times).hash(&mut hasher);
+    (report, &task.last_error, task.children, task.unfinished_children).hash(&mut hasher);
+    hasher.finish()
+}
