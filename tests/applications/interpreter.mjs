@@ -25,6 +25,7 @@ const hooks = {
 
 function outcomeOf(job, task) {
   task.progress(job.n);
+  if (job.n % 2) task.emit?.([job.n, task.attempt]);
   task.log(`job ${job.n}`);
   if (job.error === "once" ? task.attempt === 1 : job.error !== "no")
     return new ({ final: NonRetryableError, excluded: RangeError }[job.error] ?? Transient)(`error ${job.n}`);

@@ -51,6 +51,8 @@ def of_attempt(_):
 
 def outcome_of(task, job):
     task.progress(job["n"])
+    if job["n"] % 2 and hasattr(task, "emit"):
+        task.emit([job["n"], task.attempt])
     # A line of a batch belongs to no single job.
     if APP.batch == "no":
         getattr(task, "log", log.info)(f"job {job['n']}")

@@ -38,6 +38,7 @@ def test_laws(cluster, language, app, tmp_path):
     tasks = [cluster.get(f"/v1/tasks/{it}") for it in made["ids"]]
     for job, task in zip(app["jobs"], tasks, strict=True):
         check_runs(app, job, task, [it for it in deployment.calls() if job["n"] in it])
+        check_output(job, cluster.events(task["id"], "chunk"), task)
     for check in (check_outcome, check_report):
         for place, ended in (("a worker", tasks), ("a capture", made["captured"])):
             for job, plain, task in zip(app["jobs"], made["plain"], ended, strict=True):
@@ -63,6 +64,14 @@ def check_report(app, job, plain, task, place):
     # The log also has the lines of a batch that has failed.
     lines = [set(it.get("log", ())) for it in (report, plain["report"])]
     assert lines[0] == lines[1], f"{place} changes a log"
+
+
+def check_output(job, chunks, task):
+    """The output has the chunk of the last attempt, and each chunk names its own attempt."""
+    assert all(it["value"] == [job["n"], it["attempt"]] for it in chunks), f"{job} gets {chunks}"
+    assert [it["number"] for it in chunks] == list(range(1, len(chunks) + 1)), f"{job} has a gap"
+    last = [it["attempt"] for it in chunks[-1:]]
+    assert last == [task["attempt"]] * (job["n"] % 2), f"{job} loses output: {chunks}"
 
 
 def check_runs(app, job, task, calls):

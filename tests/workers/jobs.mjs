@@ -61,12 +61,18 @@ function bulk(orders, tasks) {
   return Promise.all(orders.filter((order) => order.do !== "omit").map(outcomeOf));
 }
 
+function emit({ emit: chunks = [], times = 1 }, task) {
+  for (const chunk of Array(times).fill(chunks).flat()) task.emit(chunk);
+}
+
 function take(step, task) {
   const work = ({ key }) => {
     report("ran", { id: task.id, name: step.run, key });
+    emit(step, task);
     return step.order ? run(step.order, task) : step.run;
   };
   if (step.run) return task.run(step.run, work);
+  if (step.emit) return emit(step, task);
   if (step.sleep) return task.sleep(step.sleep, step.ms);
   if (step.wait) return task.wait(step.wait, { timeout: step.ms });
   if (step.call)
@@ -113,7 +119,7 @@ if (burst) ferry.declareQueue(ferry.queue, { rate: 100, burst, keyRate: 100, key
 for (const [name, [cron, value]] of Object.entries(schedules))
   ferry.schedule(name, echo.step(value, { delay: "5s", priority }), { cron });
 
-const [command, argument] = process.argv.slice(2);
+const [command, argument, after] = process.argv.slice(2);
 if (command === "work") {
   worker = ferry.worker(undefined, {
     slots: Number(argument),
@@ -131,6 +137,12 @@ if (command === "work") {
 }
 if (command === "deploy") await ferry.declare({ pruneSchedules: true });
 if (command === "enqueue") console.log((await obey.enqueue(JSON.parse(argument))).id);
+if (command === "watch")
+  for await (const { chunk, step, status } of ferry.job(argument).watch({ after })) {
+    if (chunk) report("chunk", { number: chunk.number, value: chunk.value });
+    if (step) report("step", { name: step.name, state: step.state });
+    if (status) report("status", { state: status.state });
+  }
 if (command === "workflow") {
   const last = echo.step(JSON.parse(argument)).pipe(obey).pipe(echo);
   console.log((await last.enqueue({ onFailure: undo.step("all") })).id);

@@ -124,8 +124,13 @@ async def follow(task: Context, script):
     The `unique` of a call is the unique key of its children.
     """
 
+    def emit(step):
+        for chunk in step.get("emit", []) * step.get("times", 1):
+            task.emit(chunk)
+
     async def work(step):
         report("ran", id=task.id, name=step["run"], key=task.run_key)
+        emit(step)
         return await obey.function(step["order"]) if "order" in step else step["run"]
 
     async def take(step):
@@ -134,6 +139,8 @@ async def follow(task: Context, script):
             match step:
                 case {"run": name}:
                     return await task.arun(name, work, step)
+                case {"emit": _}:
+                    return emit(step)
                 case {"sleep": name}:
                     return await task.asleep(name, seconds)
                 case {"wait": names}:
@@ -201,6 +208,14 @@ if __name__ == "__main__":
             os.execv(sys.executable, [*command, "--prune-schedules"])
         case ["enqueue", order]:
             print(obey.enqueue(json.loads(order)).id)
+        case ["watch", job, after]:
+            for update in app.job(job).watch(after):
+                if chunk := update.chunk:
+                    report("chunk", number=chunk.number, value=chunk.value)
+                if step := update.step:
+                    report("step", name=step.name, state=step.state)
+                if status := update.status:
+                    report("status", state=status.state)
         case ["workflow", order]:
             last = echo.step(json.loads(order)).then(obey).then(echo)
             print(last.enqueue(on_failure=undo.step("all")).id)

@@ -23,7 +23,18 @@ pub struct HistoryQuery {
 }
 
 /// The period that time series and figures cover.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::EnumString)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    strum::EnumString,
+)]
 #[non_exhaustive]
 pub enum Period {
     /// The last hour, in steps of ten seconds.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use ferry_api::{HistoryDocument, HistoryQuery, HistoryStep, Series};
+use ferry_api::{HistoryDocument, HistoryQuery, HistoryStep, Period, Series};
 use ferry_types::values::format_duration;
 use ferry_types::{QueueName, Timestamp};
 
@@ -16,32 +16,37 @@ use crate::output::{Table, cell};
 const WIDTH: usize = 60;
 const BLOCKS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-/// Show charts of the last hour or day, with all elections
+/// Show charts of the last hour, day or month, with all elections
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Each node measures for itself from its start, and the first node of --server \
+#[command(after_help = "Each node measures for itself, and the first node of --server \
 answers.
 
 Examples:
   ferry history
   ferry history mail
-  ferry history mail --step 1m"
-)]
+  ferry history mail --period 30d")]
 pub(crate) struct History {
     /// Queue name [default: all queues together]
     queue: Option<QueueName>,
     /// Time between two points: 10s shows the last hour, 1m the last day [default: 10s]
     #[arg(long, value_name = "DURATION", value_parser = step)]
     step: Option<HistoryStep>,
+    /// Period that the charts cover: 1h, 1d or 30d [default: 1h]
+    #[arg(long, value_parser = period, conflicts_with = "step")]
+    period: Option<Period>,
 }
 
 fn step(text: &str) -> Result<HistoryStep, String> {
     Ok(format_duration(arguments::duration(text)?).parse()?)
 }
 
+pub(crate) fn period(text: &str) -> Result<Period, &'static str> {
+    text.parse().or(Err("must be 1h, 1d or 30d"))
+}
+
 impl History {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let query = HistoryQuery { step: self.step, period: None };
+        let query = HistoryQuery { step: self.step, period: self.period };
         let history = fetch(global.client()?.history(self.queue.as_ref(), &query)).await?;
         global.output().show(&history, |history| text(history))
     }

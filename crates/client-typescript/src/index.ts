@@ -34,12 +34,13 @@ export type {
   TaskContext,
 } from "./tasks/context.js";
 export type { Hook } from "./tasks/hooks.js";
-export type { GroupJob, Job, JobStatus } from "./tasks/job.js";
+export type { GroupJob, Job } from "./tasks/job.js";
 export type { JobFilter, Jobs } from "./tasks/jobs.js";
 export type { Options, Overrides, QueueOptions, Retry, ScheduleOptions } from "./tasks/options.js";
 export type { DatabaseClient, OutboxOptions, OutboxRow } from "./tasks/relay.js";
 export type { WaitOptions } from "./tasks/results.js";
 export type { Schema, Stored, TypeOptions } from "./tasks/schema.js";
+export type { JobStatus } from "./tasks/status.js";
 export { type Group, group, type Step, type WorkflowOptions } from "./tasks/steps.js";
 export type {
   AnyTask,
@@ -51,6 +52,7 @@ export type {
   JobContext,
   Task,
 } from "./tasks/task.js";
+export type { Chunk, JobUpdate, StepStatus, WatchOptions } from "./tasks/updates.js";
 export type { Duration } from "./time.js";
 export type { Api } from "./transport/openapi.js";
 export type { JobEvent, JobEventName, Logger } from "./worker/journal.js";

@@ -9,7 +9,7 @@ import { failureTypeOf, withFailureHandlers } from "./tasks/definitions.js";
 import { ofResult } from "./tasks/outcome.js";
 import { callOf, inputOf } from "./tasks/payload.js";
 import type { Declaration } from "./tasks/task.js";
-import { decode } from "./transport/json.js";
+import { decode, encode } from "./transport/json.js";
 import type { Api } from "./transport/openapi.js";
 import type { Request } from "./transport/request.js";
 import { Attempt, type LeasedTask } from "./worker/attempt.js";
@@ -39,6 +39,7 @@ export class Capture {
   readonly #tasks = new Map<string, LeasedTask>();
   readonly #memory = new Memory((task) => this.#addFailureTasks(task));
   readonly #signalKeys = new Map<string, LeasedTask>();
+  readonly #outputs = new Map<string, unknown[]>();
   readonly #workflowHandlers = new Map<unknown, Api["FailureTask"]>();
 
   /** @internal */
@@ -105,12 +106,14 @@ export class Capture {
       this.#addFailureTasks(task);
       if (!task.parent) throw error;
     } finally {
+      attempt.live?.stop();
+      await attempt.live?.flush();
       Object.assign(task, decode(attempt.withReport("{}")));
       if (!isPending(task)) task.finished_at = new Date().toISOString();
     }
   }
 
-  #answer({ method, path, body = "{}", waitMs, key }: Request): unknown {
+  #answer({ method, path, body = "{}", waitMs, isStream, key }: Request): unknown {
     const [kind, id = "", part] = path.replace(/^\/v1\/|\?.*/g, "").split("/");
     const task = this.#tasks.get(id);
     switch ([method, kind, part].join(" ").trim()) {
@@ -128,19 +131,22 @@ export class Capture {
         return this.#addWorkflow(decode(body) as Api["WorkflowRequest"]);
       case "GET tasks":
       case "GET tasks result":
+      case "GET tasks watch":
         if (task === undefined) throw new RequestRejected({ status: 404, code: "task_not_found" });
-        if (waitMs && task.state === "ready") throw new Error(`job ${id} has not run: call run() of the capture first`);
-        if (waitMs && task.state === "scheduled")
+        if ((waitMs || isStream) && task.state === "ready") throw new Error(`job ${id} has not run: call run() of the capture first`);
+        if ((waitMs || isStream) && task.state === "scheduled")
           throw new Error(`job ${id} waits: send its signal, and call run() of the capture again`);
-        return task;
+        return isStream ? this.#linesOf(task, Number.parseInt(path.split("=")[1] ?? "0", 10)) : task;
       case "GET leases records":
         return this.#memory.list(
           (path.endsWith("?of=failed") ? this.#tasks.get(task?.failed?.id ?? "") : task) as LeasedTask,
         );
-      case "POST leases extend":
-        for (const record of (decode(body) as { records?: TaskRecord[] }).records ?? [])
-          this.#memory.append(task as LeasedTask, record);
+      case "POST leases extend": {
+        const { records = [], report } = decode(body) as { records?: TaskRecord[]; report?: Api["Report"] };
+        for (const record of records) this.#memory.append(task as LeasedTask, record);
+        if (report?.output) this.#outputs.set(id, [...(this.#outputs.get(id) ?? []), ...report.output]);
         return {};
+      }
       case "POST leases children": {
         const { queue, tasks, ...record } = decode(body) as Api["ChildrenRequest"];
         const added = tasks.map((each) => this.#add(queue, each, { parent: id }));
@@ -172,6 +178,17 @@ export class Capture {
       default:
         throw new Error(`a capture cannot answer ${method} ${path}; use a real node for this test`);
     }
+  }
+
+  /** Returns the stream of a job that has run: its output and its end. */
+  #linesOf(task: LeasedTask, after: number): string[] {
+    const { token } = task.lease;
+    const chunks = (this.#outputs.get(task.id) ?? []).map((value, at) => ({ number: at + 1, attempt: 1, token, value }));
+    const linesOf = (id: number, event: Api["WatchEvent"]): string[] => [`id:${id}`, `data:${encode(event, Infinity)}`];
+    return [
+      ...chunks.slice(after).flatMap((chunk) => linesOf(chunk.number, { chunk })),
+      ...linesOf(chunks.length, { task, end: true }),
+    ];
   }
 
   #signal(task: LeasedTask | undefined, { name, value }: TaskRecord, key: string | undefined): object {

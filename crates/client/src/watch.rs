@@ -44,7 +44,11 @@ impl Watch {
     }
 
     pub(crate) fn with_events(self, events: impl Iterator<Item = WatchEvent>) -> Self {
-        Self { known: events.map(|event| crate::client::json(&event)).collect(), has_ended: true, ..self }
+        Self {
+            known: events.map(|event| crate::client::json(&event)).collect(),
+            has_ended: true,
+            ..self
+        }
     }
 
     /// Returns the id of the last event.
@@ -75,7 +79,9 @@ impl Watch {
             let Some(line) = self.next_line().await? else { continue };
             if let Some(id) = line.strip_prefix(b"id:") {
                 self.next_id = Some(String::from_utf8_lossy(id.trim_ascii()).into_owned());
-            } else if let Some(Ok(json)) = line.strip_prefix(b"data:").map(serde_json::from_slice::<Box<RawValue>>) {
+            } else if let Some(Ok(json)) =
+                line.strip_prefix(b"data:").map(serde_json::from_slice::<Box<RawValue>>)
+            {
                 self.last_id = self.next_id.take().or(self.last_id.take());
                 self.has_ended = serde_json::from_str(json.get()).is_ok_and(|it: Last| it.end);
                 return Ok(Some(json));
@@ -90,8 +96,12 @@ impl Watch {
         let lines = match &mut self.lines {
             Some(lines) => lines,
             None => {
-                let query = self.last_id.iter().map(|id| ("after".to_owned(), id.clone())).collect();
-                let call = Call { query, ..self.client.call(routes::WATCH_TASK, Some(&self.task.to_string())) };
+                let query =
+                    self.last_id.iter().map(|id| ("after".to_owned(), id.clone())).collect();
+                let call = Call {
+                    query,
+                    ..self.client.call(routes::WATCH_TASK, Some(&self.task.to_string()))
+                };
                 let (response, server) = call.open(&self.client.shared).await?;
                 self.lines.insert(Lines::new(&self.client, &server, response, EVENTS_SILENCE_MAX))
             }

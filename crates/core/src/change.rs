@@ -5,8 +5,9 @@ use ferry_types::{LogIndex, TaskId};
 
 use crate::row::{
     ApiKeyRow, AuditRow, CountersRow, EndedRow, ErrorKey, EventRow, FailureRow, IdempotencyRow,
-    KeyBucketRow, KeyTurnRow, LeadersRow, LeftoverKey, LeftoverRow, LimitRow, OutputRow, QueueRow, RecordRow, RecordSpan,
-    ReleasedLockRow, ReportRow, ScheduleRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
+    KeyBucketRow, KeyTurnRow, LeadersRow, LeftoverKey, LeftoverRow, LimitRow, OutputRow, QueueRow,
+    RecordRow, RecordSpan, ReleasedLockRow, ReportRow, ScheduleRow, TaskRow, WaitRow, WorkerRow,
+    WorkflowRow,
 };
 
 /// A row to write or delete on disk. The changes of an entry contain each row at most once, in its

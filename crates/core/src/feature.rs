@@ -235,8 +235,8 @@ impl Feature {
             | Self::StoredRequests
             | Self::NackOptions
             | Self::LeasesAhead
- | Self::Output
- | Self::DurableFilters => 4,
+            | Self::Output
+            | Self::DurableFilters => 4,
         }
     }
 }

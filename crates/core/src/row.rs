@@ -13,9 +13,7 @@ mod workflow;
 
 use bytes::Bytes;
 
-use crate::command::{
-    FailedTask, Load, Report, Requirements, TaskOptions, WorkerSettings,
-};
+use crate::command::{FailedTask, Load, Report, Requirements, TaskOptions, WorkerSettings};
 use crate::event::EventName;
 use crate::reply::Reply;
 use crate::state::StateName;

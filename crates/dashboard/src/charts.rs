@@ -41,7 +41,8 @@ pub(crate) fn chart(
         let known = series(&history, path).get(start..).unwrap_or_default();
         (label.as_str(), points(known, unit, history.step_ms))
     });
-    let period = Period::new(history.first_at, history.step_ms, start..history.events.enqueued.len());
+    let period =
+        Period::new(history.first_at, history.step_ms, start..history.events.enqueued.len());
     let (lines, marks) = (lines.collect(), history.elections.iter().map(election).collect());
     let (marked, overlay) = (("election", "New leader"), String::new());
     Ok(Chart { title, unit, lines, period, marks, marked, overlay }.draw())
@@ -68,7 +69,8 @@ struct Mark {
 impl Chart<'_> {
     fn draw(&self) -> Value {
         let Self { title, unit, lines, period, marked: (class, marked), overlay, .. } = self;
-        let highest = lines.iter().flat_map(|(_, points)| points).flatten().copied().fold(0.0, f64::max);
+        let highest =
+            lines.iter().flat_map(|(_, points)| points).flatten().copied().fold(0.0, f64::max);
         let middle = round_up(highest / 2.0, unit);
         let top = 2.0 * middle;
         let mut svg = String::new();
@@ -85,10 +87,15 @@ impl Chart<'_> {
             _ => index,
         };
         for (index, (label, points)) in lines.iter().enumerate() {
-            let text = |point: &Option<f64>| point.map_or("–".into(), |value| amount(value, unit));
+            let text =
+                |point: &Option<f64>| point.map_or("–".into(), |value| amount(value, unit));
             let last = text(points.iter().rfind(|point| point.is_some()).unwrap_or(&None));
             let all = points.iter().map(text).collect::<Vec<_>>().join("|");
-            let _ = write!(svg, "<li class=c{} data-points='{all}'>{label} <b>{last}</b></li>", colour(index));
+            let _ = write!(
+                svg,
+                "<li class=c{} data-points='{all}'>{label} <b>{last}</b></li>",
+                colour(index)
+            );
         }
         let marks = self.marks();
         if !marks.is_empty() {
@@ -102,11 +109,17 @@ impl Chart<'_> {
             axis_label(middle, unit)
         );
         for (index, (_, points)) in lines.iter().enumerate() {
-            let _ = write!(svg, "<path class='line c{}' d='{}'/>", colour(index), path(points, top));
+            let _ =
+                write!(svg, "<path class='line c{}' d='{}'/>", colour(index), path(points, top));
         }
         let _ = write!(svg, "</svg>{overlay}</div><ol class=times>");
         for part in 0..=4 {
-            let _ = write!(svg, "<li>{}{}</li>", period.label(part), if part == 4 { " UTC" } else { "" });
+            let _ = write!(
+                svg,
+                "<li>{}{}</li>",
+                period.label(part),
+                if part == 4 { " UTC" } else { "" }
+            );
         }
         svg.push_str("</ol></figure>");
         Value::from_safe_string(svg)
@@ -118,7 +131,10 @@ impl Chart<'_> {
             if let Some(after) = at_ms.checked_sub(first).filter(|after| *after <= length) {
                 let (x, class) = (after as f64 / length as f64 * WIDTH, self.marked.0);
                 let text = escaped(text);
-                let _ = write!(svg, "<g class={class}><title>{text}</title><path d='M{x:.0} 0V{HEIGHT}'/></g>");
+                let _ = write!(
+                    svg,
+                    "<g class={class}><title>{text}</title><path d='M{x:.0} 0V{HEIGHT}'/></g>"
+                );
             }
         }
         svg
@@ -238,8 +254,12 @@ fn start(series: &[Option<u32>]) -> usize {
 }
 
 fn election(Election { at, leader, without_leader_ms }: &Election) -> Mark {
-    let pause = without_leader_ms.map(|pause| format!(" after {} without a leader", format::duration(pause)));
-    Mark { at_ms: at.as_millis(), text: format!("Node {leader} became the leader{}", pause.unwrap_or_default()) }
+    let pause = without_leader_ms
+        .map(|pause| format!(" after {} without a leader", format::duration(pause)));
+    Mark {
+        at_ms: at.as_millis(),
+        text: format!("Node {leader} became the leader{}", pause.unwrap_or_default()),
+    }
 }
 
 /// Returns the next value that is easy to read on an axis.

@@ -185,7 +185,7 @@ impl Dashboard {
         if requests.is_dry_run {
             let back = local_path(form.field("next").unwrap_or_default());
             let user = permissions::read(api).await;
- let context = context! { form => form.fields(), back, response, user };
+            let context = context! { form => form.fields(), back, response, user };
             return Ok(self.render(StatusCode::OK, "confirm.html", request, context));
         }
         let mut notice = form.notice(&response, changed);

@@ -69,8 +69,7 @@ const CLUSTER: Read = read("cluster", "/v1/cluster");
 const HISTORY: Read = Read { query: PERIOD, ..read("history", "/v1/history") };
 const TYPES: Read = Read { query: &["period"], ..read("types", "/v1/types") };
 const QUEUE_TYPES: Read = Read { path: "/v1/types?queue={queue}", ..TYPES };
-const QUEUE_HISTORY: Read =
-    Read { query: PERIOD, ..read("history", "/v1/queues/{queue}/history") };
+const QUEUE_HISTORY: Read = Read { query: PERIOD, ..read("history", "/v1/queues/{queue}/history") };
 /// Only the leader knows the idle workers that are not registered.
 const WORKERS: Read = Read { kind: Kind::Leader, ..read("workers", "/v1/workers?limit=1000") };
 const FAILURES: Read = read("failures", "/v1/failures?limit=200&consistency=stale");
@@ -105,15 +104,28 @@ const PAGES: &[Page] = &[
         ],
     },
     Page { path: "/queues/{queue}/chart.svg", template: "chart.svg", reads: &[QUEUE_HISTORY] },
-    Page { path: "/types", template: "types.html", reads: &[Read { query: &["period", "queue"], ..TYPES }] },
+    Page {
+        path: "/types",
+        template: "types.html",
+        reads: &[Read { query: &["period", "queue"], ..TYPES }],
+    },
     Page {
         path: "/types/{queue}",
         template: "type.html",
         reads: &[
-            Read { query: &["period", "type", "other"], ..read("history", "/v1/queues/{queue}/type-history") },
+            Read {
+                query: &["period", "type", "other"],
+                ..read("history", "/v1/queues/{queue}/type-history")
+            },
             QUEUE_TYPES,
-            Read { query: &["type"], ..read("failures", "/v1/failures?queue={queue}&limit=5&consistency=stale") },
-            Read { query: &["type"], ..read("latest", "/v1/tasks?queue={queue}&order=newest&limit=5&consistency=stale") },
+            Read {
+                query: &["type"],
+                ..read("failures", "/v1/failures?queue={queue}&limit=5&consistency=stale")
+            },
+            Read {
+                query: &["type"],
+                ..read("latest", "/v1/tasks?queue={queue}&order=newest&limit=5&consistency=stale")
+            },
         ],
     },
     Page {
@@ -135,7 +147,11 @@ const PAGES: &[Page] = &[
             Read { name: "timeline", kind: Kind::Timeline, ..TASK },
         ],
     },
-    Page { path: "/tasks/{task}/step", template: "step.html", reads: &[Read { name: "step", kind: Kind::Step, ..TASK }] },
+    Page {
+        path: "/tasks/{task}/step",
+        template: "step.html",
+        reads: &[Read { name: "step", kind: Kind::Step, ..TASK }],
+    },
     Page {
         path: "/tasks/{task}/curl.txt",
         template: "curl.txt",

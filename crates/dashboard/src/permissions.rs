@@ -23,6 +23,7 @@ pub(crate) fn may(Serde(user): Serde<Permissions>, permission: &str, queue: Opti
         "read" => user.read,
         _ => Vec::new(),
     };
-    let selects = |pattern: &String| queue.is_none_or(|queue| QueuePattern::selects(pattern, queue));
+    let selects =
+        |pattern: &String| queue.is_none_or(|queue| QueuePattern::selects(pattern, queue));
     user.admin || patterns.iter().any(selects)
 }

@@ -146,7 +146,11 @@ impl Timeline {
     }
 
     /// Returns a row with its values.
-    pub(crate) fn values(task: &TaskDocument, list: &RecordList, number: usize) -> Option<(Row, Vec<WholeValue>)> {
+    pub(crate) fn values(
+        task: &TaskDocument,
+        list: &RecordList,
+        number: usize,
+    ) -> Option<(Row, Vec<WholeValue>)> {
         let (records, rows) = fold(task, list, task.finished_at.unwrap_or_else(now));
         let row = rows.into_iter().nth(number)?;
         let value = |record: &RecordDocument| {
@@ -158,7 +162,13 @@ impl Timeline {
                 RecordKind::Result | RecordKind::Outcome => format!("Result{child}"),
                 RecordKind::Signal => format!("The signal “{}”", record.name),
                 RecordKind::Failure => "Error".into(),
-                RecordKind::Sleep | RecordKind::Wait | RecordKind::Decision | RecordKind::Restart | RecordKind::Children | RecordKind::Other | _ => return None,
+                RecordKind::Sleep
+                | RecordKind::Wait
+                | RecordKind::Decision
+                | RecordKind::Restart
+                | RecordKind::Children
+                | RecordKind::Other
+                | _ => return None,
             };
             Some(WholeValue { title, text: json::indented(record.value.as_ref()?.get()) })
         };

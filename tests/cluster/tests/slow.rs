@@ -23,6 +23,8 @@ mod tasks {
     mod history;
     mod transactions;
     mod ttl;
+    mod types;
+    mod watch;
     mod workflow_options;
     mod workflows;
 }

@@ -85,13 +85,23 @@ class Cluster:
                 return answer.json()
         raise AssertionError(f"no node answers {path}")
 
+    def events(self, task: str, kind: str) -> list[Any]:
+        """Waits for the end of a task, and returns its events of one kind."""
+        text = httpx.get(f"{self.url(1)}/v1/tasks/{task}/watch", timeout=TIMEOUT, verify=TLS).text
+        events = [json.loads(it[5:]) for it in text.split("\n") if it.startswith("data:")]
+        return [it[kind] for it in events if kind in it]
+
     def kill_leader(self) -> int:
         """Kills the leader with SIGKILL and returns its node id."""
-        status = self.get("/v1/cluster")
-        leader: int = status["leader"]
-        pid = next(node["pid"] for node in status["nodes"] if node["id"] == leader)
-        os.kill(pid, signal.SIGKILL)
+        leader: int = self.get("/v1/cluster")["leader"]
+        self.kill(leader)
         return leader
+
+    def pid(self, node: int) -> int:
+        return next(it["pid"] for it in self.get("/v1/cluster")["nodes"] if it["id"] == node)
+
+    def kill(self, node: int) -> None:
+        os.kill(self.pid(node), signal.SIGKILL)
 
     def start(self, node: int) -> None:
         """Restarts a node and waits until it is ready."""

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ferry_client::Watch;
 use ferry_client::tasks::{
     BoxError, ChildFailed, Context, Options, RunFailed, Signal, Task, group,
 };
@@ -52,6 +53,8 @@ async fn take(task: &Context<State>, step: &Value) -> Outcome {
     let time = step["ms"].as_u64().map(Duration::from_millis);
     if let Some(name) = step["run"].as_str() {
         Ok(task.run(name, |key| work(task, step, key)).await?)
+    } else if step["emit"].is_array() {
+        emit(task, step)
     } else if let Some(name) = step["sleep"].as_str() {
         task.sleep(name, time.unwrap_or_default()).await;
         Ok(Value::Null)
@@ -77,8 +80,27 @@ async fn take(task: &Context<State>, step: &Value) -> Outcome {
 
 async fn work(task: &Context<State>, step: &Value, key: String) -> Outcome {
     println!("{}", json!({"kind": "ran", "id": task.id, "name": step["run"], "key": key}));
+    emit(task, step)?;
     match step.get("order") {
         Some(order) => obey(task.clone(), order.clone()).await,
         None => Ok(step["run"].clone()),
     }
+}
+
+fn emit(task: &Context<State>, step: &Value) -> Outcome {
+    for _ in 0..step["times"].as_u64().unwrap_or(1) {
+        list(&step["emit"]).iter().try_for_each(|chunk| task.emit(chunk))?;
+    }
+    Ok(Value::Null)
+}
+
+pub(crate) async fn print_events(mut watch: Watch) -> Result<(), BoxError> {
+    while let Some(event) = watch.next().await? {
+        let chunk =
+            event.chunk.map(|it| json!({"kind": "chunk", "number": it.number, "value": it.value}));
+        let step = event.step.map(|it| json!({"kind": "step", "name": it.name, "state": it.state}));
+        let status = event.task.map(|it| json!({"kind": "status", "state": it.state}));
+        chunk.or(step).or(status).iter().for_each(|report| println!("{report}"));
+    }
+    Ok(())
 }

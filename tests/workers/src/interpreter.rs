@@ -93,6 +93,9 @@ async fn call(tasks: Vec<Context<String>>, jobs: Vec<Job>) -> Result<Vec<Outcome
     let (batch, mut outcomes) = (tasks[0].state(), Vec::new());
     for (job, task) in pairs {
         task.progress(&job.n)?;
+        if job.n % 2 == 1 {
+            task.emit(&json!([job.n, task.attempt]))?;
+        }
         task.log(format!("job {}", job.n));
         let outcome = outcome_of(job, task.attempt);
         outcomes.push(if batch == "each" { outcome } else { Ok(outcome?) });

@@ -46,7 +46,13 @@ pub(crate) async fn main(queue: &str, arguments: &[&str]) -> Result<(), BoxError
             println!("{by_id} {}", app.signal(FOLLOW, unique, "go", 2).await?);
             return Ok(());
         }
-        _ => return Err("expected work, deploy, enqueue, signal or workflow".into()),
+        ["watch", id, after] => {
+            return crate::follow::print_events(
+                app.job::<Value>(id.parse()?).watch().after(*after),
+            )
+            .await;
+        }
+        _ => return Err("expected work, deploy, enqueue, signal, watch or workflow".into()),
     };
     println!("{}", app.enqueue(step).await?.id());
     Ok(())

@@ -1,5 +1,8 @@
 use ferry_types::Timestamp;
-use ferry_types::limits::{CHUNK_BYTES_MAX, CHUNKS_PER_REPORT_MAX, DELAY_MAX, LOG_BYTES_MAX, LOG_LINES_MAX, OPEN_STEPS_MAX, PROGRESS_BYTES_MAX, RECORD_NAME_BYTES_MAX};
+use ferry_types::limits::{
+    CHUNK_BYTES_MAX, CHUNKS_PER_REPORT_MAX, DELAY_MAX, LOG_BYTES_MAX, LOG_LINES_MAX,
+    OPEN_STEPS_MAX, PROGRESS_BYTES_MAX, RECORD_NAME_BYTES_MAX,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -90,7 +93,9 @@ impl Report {
         let bytes = self.progress.as_ref().map_or(0, |progress| progress.get().len());
         InvalidField::check_length("progress", bytes, PROGRESS_BYTES_MAX, "bytes")?;
         InvalidField::check_length("output", self.output.len(), CHUNKS_PER_REPORT_MAX, "items")?;
-        if let Some((index, chunk)) = self.output.iter().enumerate().max_by_key(|it| it.1.get().len()) {
+        if let Some((index, chunk)) =
+            self.output.iter().enumerate().max_by_key(|it| it.1.get().len())
+        {
             let field = format!("output[{index}]");
             InvalidField::check_length(&field, chunk.get().len(), CHUNK_BYTES_MAX, "bytes")?;
             if self.output_offset.is_none() {

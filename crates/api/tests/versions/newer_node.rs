@@ -30,7 +30,7 @@ fn response_reader(name: &str) -> Reader {
         ScheduleDocument ScheduleList SettleResponse Settled SubmittedWorkflow TaskDocument
         TaskHistory TaskList TransactionResponse WorkerDocument WorkerList WorkflowDocument
         WorkflowList WorkflowResults WorkflowStatus WritesResponse ImportResponse Moved RecordList
-        MoveList Declared EnqueuedTask
+        MoveList Declared EnqueuedTask WatchEvent TypeList TypeHistory Permissions
     }
 }
 

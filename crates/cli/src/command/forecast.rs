@@ -64,8 +64,13 @@ fn text(forecast: &ForecastDocument) -> String {
         ("forecast error", known(forecast.past_error, percent)),
     ];
     if !forecast.ignores.is_empty() {
-        rows.retain(|(name, _)| !["mean wait", "mean backlog", &over_slo, "empty in"].contains(name));
-        rows.push(("waiting times", format!("not known; they also depend on {}", forecast.ignores.join(", and on "))));
+        rows.retain(|(name, _)| {
+            !["mean wait", "mean backlog", &over_slo, "empty in"].contains(name)
+        });
+        rows.push((
+            "waiting times",
+            format!("not known; they also depend on {}", forecast.ignores.join(", and on ")),
+        ));
     }
     let width = rows.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     let line = |(name, value): &(&str, String)| format!("{name:width$}  {value}\n");

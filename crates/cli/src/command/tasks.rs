@@ -6,8 +6,8 @@ use std::io::{self, IsTerminal};
 
 use clap::{ArgGroup, Args, Subcommand};
 use ferry_api::{
-    Awaited, ChangeTaskRequest, ChangeTasksRequest, Code, TaskAction, TaskDocument, TaskFilter, TaskOrder,
-    TaskState, TasksQuery, error_text,
+    Awaited, ChangeTaskRequest, ChangeTasksRequest, Code, TaskAction, TaskDocument, TaskFilter,
+    TaskOrder, TaskState, TasksQuery, error_text,
 };
 use ferry_client::{Client, Error, Request};
 use ferry_types::{FailureId, QueueName, TaskId, Timestamp, WorkerName, limits};

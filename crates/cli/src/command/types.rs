@@ -20,7 +20,7 @@ pub(crate) struct Types {
     #[arg(long)]
     queue: Option<QueueName>,
     /// Period that the figures cover: 1h, 1d or 30d
-    #[arg(long, default_value = "1h", value_parser = |text: &str| text.parse::<Period>().or(Err("must be 1h, 1d or 30d")))]
+    #[arg(long, default_value = "1h", value_parser = crate::history::period)]
     period: Period,
 }
 
@@ -34,7 +34,18 @@ impl Types {
 }
 
 fn table(types: &[Document<TypeFigures>]) -> String {
-    let mut table = Table::new(&["QUEUE", "TYPE", "RATE", "SUCCEEDED", "FAILED", "WAIT", "P95", "RUN", "P95", "CHANGE"]);
+    let mut table = Table::new(&[
+        "QUEUE",
+        "TYPE",
+        "RATE",
+        "SUCCEEDED",
+        "FAILED",
+        "WAIT",
+        "P95",
+        "RUN",
+        "P95",
+        "CHANGE",
+    ]);
     for it in types {
         let name = if it.other { "(other)".into() } else { cell(it.task_type.as_ref()) };
         let mut row = vec![it.queue.to_string(), name, format!("{}/s", decimal(it.per_second))];
@@ -44,7 +55,9 @@ fn table(types: &[Document<TypeFigures>]) -> String {
             row.extend(both.map(|millis| cell(millis.map(|millis| duration(millis.into())))));
         }
         let failing = it.failing.map(|it| format!("fails {} % → {} %", it.earlier, it.latest));
-        let slower = it.slower.map(|it| format!("runs {} → {}", duration(it.earlier.into()), duration(it.latest.into())));
+        let slower = it.slower.map(|it| {
+            format!("runs {} → {}", duration(it.earlier.into()), duration(it.latest.into()))
+        });
         row.push(Vec::from_iter(failing.into_iter().chain(slower)).join(", "));
         table.row(row);
     }

@@ -10,6 +10,7 @@ resources. `ferry_queue.aio` contains the queue and the scheduler for asyncio.
 from ferry_queue.aio.report import TaskLogHandler, report_progress
 from ferry_queue.app import (
     App,
+    Chunk,
     Context,
     EnqueueBuffer,
     Failure,
@@ -20,11 +21,10 @@ from ferry_queue.app import (
     Jobs,
     JobStatus,
     JobUpdate,
-    Chunk,
-    StepStatus,
     Options,
     RunningWorker,
     Step,
+    StepStatus,
     TaskFunction,
     group,
 )
@@ -58,6 +58,7 @@ from ferry_queue.scheduler import DistributedTaskScheduler
 __all__ = [
     "App",
     "ChildFailed",
+    "Chunk",
     "ClusterUnavailable",
     "Context",
     "DistributedQueue",
@@ -73,8 +74,6 @@ __all__ = [
     "JobNotFound",
     "JobStatus",
     "JobUpdate",
-    "Chunk",
-    "StepStatus",
     "Jobs",
     "LeaseLost",
     "LossyConversionWarning",
@@ -93,6 +92,7 @@ __all__ = [
     "Signal",
     "Snooze",
     "Step",
+    "StepStatus",
     "TaskCancelled",
     "TaskFailed",
     "TaskFunction",

@@ -99,6 +99,8 @@ export class History {
   readonly unseen: Set<string> = new Set();
   notice: Notice = [0, [], false];
   tryCount = 0;
+  /** The key of the step whose first record is the latest. */
+  lastKey: string | undefined;
   /** The number of records that count for the limit. */
   length = 0;
   /** The step of each record. */
@@ -225,6 +227,7 @@ export class History {
   #progress(id: StepId, entry?: Entry): Facts {
     const facts = this.#factsOf(id);
     if (entry) this.#owners[entry.index] = id;
+    if (entry && facts.index === undefined) this.lastKey = keyOf(id);
     facts.index ??= entry?.index;
     facts.trial = undefined;
     if (this.endsWithTrial) for (const table of [this.begun, this.unseen]) table.clear();

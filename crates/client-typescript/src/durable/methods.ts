@@ -46,14 +46,20 @@ export function run<T>(
   const perform = async (step: OpenStep): Promise<void> => {
     const key = `${pass.keyPrefix}:${step.name}:${step.occurrence}`;
     const startedAt = performance.now();
+    const live = attempt.useLive();
+    pass.hasRun = true;
+    live.noteStart(step);
     let result: unknown;
     try {
       result = await current.run({ scope, run: step }, work, { key });
     } catch (error) {
       if (attempt.interruption) throw new Halt(attempt.interruption);
       failed = await afterFailure(pass, step, error, startedAt, retry);
+      const summary = failed?.failure && summarize(error);
+      live.noteEnd(step, summary && `${summary.type}: ${summary.message}`);
       return;
     }
+    live.noteEnd(step);
     // A worker that is stopping still has its lease, and keeps a result that must be complete.
     const isKept = attempt.interruption?.code === "stopping" ? !attempt.mayHaveStopped : attempt.hasCancelHandler;
     if (attempt.interruption && !isKept) throw new Halt(attempt.interruption);

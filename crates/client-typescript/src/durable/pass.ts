@@ -58,6 +58,10 @@ export class Pass implements Owner {
   outcome: Outcome | undefined;
   /** The name of the step whose failure has ended the function. */
   failedStep: string | undefined;
+  /** True once it has called the function of a run. */
+  hasRun = false;
+  /** The keys of its steps. Only `isReplaying` fills it. */
+  readonly #begun = new Set<string>();
   readonly #leave: () => void;
   readonly #startedAt = performance.now();
   #phase: Phase = { is: "running" };
@@ -74,6 +78,14 @@ export class Pass implements Owner {
     this.scheduler = new Scheduler(this.recorder, this.ledger, this);
     this.#leave = leave;
     if (hasRecords) this.scheduler.read();
+  }
+
+  /** True while the function passes over the steps of earlier passes. */
+  get isReplaying(): boolean {
+    const { lastKey } = this.recorder.history;
+    if (this.hasRun || lastKey === undefined) return false;
+    for (const { key } of this.ledger.steps.slice(this.#begun.size)) this.#begun.add(key);
+    return !this.#begun.has(lastKey);
   }
 
   /** Returns the scope of the calling code. Within a branch, the contexts around it act as that branch. */

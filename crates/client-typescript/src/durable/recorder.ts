@@ -8,7 +8,7 @@ import { decode } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { pathOf, type Request, type Sender } from "../transport/request.js";
 import { History } from "./history.js";
-import type { NewRecord } from "./step.js";
+import type { NewRecord, OpenStep } from "./step.js";
 
 /** The attempt whose steps are recorded. */
 export interface Recorded {
@@ -23,7 +23,16 @@ export interface Recorded {
   readonly mayHaveStopped: boolean;
   readonly hasNews: boolean;
   readonly reportLoading: Promise<void> | undefined;
+  readonly live: Live | undefined;
+  useLive(): Live;
   withReport(body: string): string;
+}
+
+/** The output and the open steps of an attempt. */
+interface Live {
+  noteStart(run: OpenStep): void;
+  noteEnd(run: OpenStep, error?: string): void;
+  send(extend: (body: string) => Promise<unknown>): Promise<void>;
 }
 
 const RETRY_DELAY_MS = 500;
@@ -129,6 +138,7 @@ export class Recorder {
       prefer: "return=minimal",
       expects: "tasks",
     };
+    await this.#sendOutput();
     const hadRoom = await this.#offer(request);
     this.hasWritten ||= hadRoom;
     return hadRoom;
@@ -182,11 +192,17 @@ export class Recorder {
     });
     const body = `{"records":[${items.length === 1 ? items[0] : items.join()}]}`;
     const request: Request = { method: "POST", path: this.#path("extend"), body, expects: "expires_at" };
+    await this.#sendOutput();
     const extended = await this.#send<Api["Extended"]>(request);
     if (extended !== false && extended.cancelled) throw this.#lost("cancelled");
     this.hasWritten = true;
     for (const { kind, name, occurrence, json } of records)
       this.history.add({ kind, name, occurrence, value: json && decode(json) });
+  }
+
+  /** A replay would not repeat the chunks that precede a record. */
+  #sendOutput(): Promise<void> | undefined {
+    return this.#attempt.live?.send((body) => this.#offer({ method: "POST", path: this.#path("extend"), body }));
   }
 
   async #offer(request: Request): Promise<boolean> {

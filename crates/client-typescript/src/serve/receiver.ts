@@ -83,6 +83,7 @@ export class Receiver {
       );
       // The limit of the queue is unknown here, so only the document can name the last attempt.
       lease.attempt.attemptsOfQueue = 0;
+      lease.attempt.carriesOutput = false;
       lease.hasStarted = true;
       void lease.attempt.perform(this.#ferry, this.#tasks, this.#deployWaitMs).then((outcome) => {
         if (!lease.isHeld) return;

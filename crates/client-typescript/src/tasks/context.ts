@@ -69,6 +69,12 @@ export interface DurableContext extends JobContext {
 
 /** The context that the function of a task gets. A test can implement the smaller `DurableContext`. */
 export interface TaskContext extends DurableContext {
+  /**
+   * Adds to the output of the job: any JSON value of up to 64 KiB. `job.watch()` yields it.
+   *
+   * Does nothing while the function passes over recorded steps.
+   */
+  readonly emit: (chunk: unknown) => void;
   readonly run: <Result>(
     name: string,
     work: (run: Run) => Result,

@@ -6,33 +6,9 @@ import type { Api } from "../transport/openapi.js";
 import { type Method, pathOf } from "../transport/request.js";
 import type { Application } from "./application.js";
 import { checkNames, type Options, taskFields } from "./options.js";
-import { callOf, inputOf } from "./payload.js";
 import { deadSteps, documentOf, isFinished, resultsOf, stallingStep, Wait, type WaitOptions } from "./results.js";
-
-/** A job at one moment. */
-export interface JobStatus<Result> {
-  id: string;
-  /** The name of its task. */
-  name: string;
-  queue: string;
-  /** The input as JSON values, without the results of earlier steps. */
-  input?: unknown;
-  /** `stalled` while its workflow waits for the retry of a dead step. Newer nodes can have more states. */
-  state: Api["TaskState"] | "stalled";
-  finished: boolean;
-  attempt: number;
-  /** The last value that the function has reported. */
-  progress: unknown;
-  log: string[];
-  result: Result | undefined;
-  /** The first line of the last error, unless the job has succeeded. While it is stalled, that of the dead step. */
-  error: string | undefined;
-  /** The id of its workflow. */
-  workflow: string | undefined;
-  enqueuedAt: Date;
-  startedAt: Date | undefined;
-  finishedAt: Date | undefined;
-}
+import { type JobStatus, statusOf } from "./status.js";
+import { type JobUpdate, updatesOf, type WatchOptions } from "./updates.js";
 
 /** An enqueued call. Its methods throw `JobNotFound` if the cluster does not have it, or no longer. */
 export class Job<out Result = unknown> {
@@ -65,6 +41,11 @@ export class Job<out Result = unknown> {
   async status(): Promise<JobStatus<Result>> {
     const task = await documentOf(this.#ferry.sender, this.id);
     return statusOf(task, await stallingStep(this.#ferry.sender, task));
+  }
+
+  /** Yields the status, the steps and the output as they change, until the job has finished. Any node can continue. */
+  watch(options: WatchOptions = {}): AsyncGenerator<JobUpdate<Result>, void, undefined> {
+    return updatesOf(this.#ferry.sender, this.id, options);
   }
 
   /** Cancels the job, even if it is running, and the rest of its workflow. Returns false if it has finished. */
@@ -171,25 +152,4 @@ export async function sendSignal(
     if (hasCode(error, "wrong_state") || (isUnknown && fields.unique)) return false;
     throw isUnknown ? new JobNotFound(error.problem) : error;
   }
-}
-
-/** @internal */
-export function statusOf<Result>(task: Api["TaskDocument"], deadStep?: Api["TaskDocument"]): JobStatus<Result> {
-  return {
-    id: task.id,
-    name: task.type ?? "",
-    queue: task.queue,
-    input: inputOf(callOf(task)),
-    state: deadStep ? "stalled" : task.state,
-    finished: isFinished(task),
-    attempt: task.attempt,
-    progress: task.report?.progress,
-    log: task.report?.log ?? [],
-    result: task.result as Result | undefined,
-    error: task.state === "succeeded" ? undefined : (deadStep ?? task).last_error?.split("\n", 1)[0],
-    workflow: task.workflow ?? undefined,
-    enqueuedAt: new Date(task.enqueued_at),
-    startedAt: task.started_at ? new Date(task.started_at) : undefined,
-    finishedAt: task.finished_at ? new Date(task.finished_at) : undefined,
-  };
 }

@@ -5,7 +5,8 @@ import { hasCode } from "../errors.js";
 import type { Api } from "../transport/openapi.js";
 import { type Method, pathOf } from "../transport/request.js";
 import type { Application } from "./application.js";
-import { Job, type JobStatus, statusOf } from "./job.js";
+import { Job } from "./job.js";
+import { type JobStatus, statusOf } from "./status.js";
 import { checkNames } from "./options.js";
 
 /** A job must match all fields. */

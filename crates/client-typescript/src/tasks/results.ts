@@ -2,7 +2,7 @@
 
 import { setMaxListeners } from "node:events";
 import { performance } from "node:perf_hooks";
-import { hasCode, JobNotFound, ResultTimeout } from "../errors.js";
+import { hasCode, JobNotFound, type RequestRejected, ResultTimeout } from "../errors.js";
 import { type Duration, milliseconds, sleep, within } from "../time.js";
 import type { Api } from "../transport/openapi.js";
 import { pagesOf, pathOf, type Request, type Sender } from "../transport/request.js";
@@ -115,13 +115,17 @@ export class Wait {
 }
 
 /** @internal Returns a task with its result. */
-export async function documentOf(sender: Sender, id: string, more?: Partial<Request>): Promise<TaskDocument> {
+export function documentOf(sender: Sender, id: string, more?: Partial<Request>): Promise<TaskDocument> {
+  return aboutJob(id, () => sender.send({ method: "GET", path: pathOf("tasks", id, "result"), expects: "state", ...more }));
+}
+
+/** @internal Throws `JobNotFound` if a request finds no job with this id. */
+export async function aboutJob<T>(id: string, send: () => Promise<T>): Promise<T> {
   try {
     // The id often comes from a URL of the application.
-    if (/^[\w-]{1,100}$/.test(id))
-      return await sender.send({ method: "GET", path: pathOf("tasks", id, "result"), expects: "state", ...more });
+    if (/^[\w-]{1,100}$/.test(id)) return await send();
   } catch (error) {
-    if (!hasCode(error, "task_not_found", "invalid_argument")) throw error;
+    if (!hasCode(error, "task_not_found", "invalid_argument") || (error as RequestRejected).problem.field === "after") throw error;
   }
   const detail = `there is no job ${JSON.stringify(id)}; a finished job is deleted after its resultRetention`;
   throw new JobNotFound({ status: 404, code: "task_not_found", detail });
@@ -164,8 +168,8 @@ export async function resultsOf<Key>(
   return found;
 }
 
-/** Returns a copy of a signal that any number of waits can listen to without a warning. */
-function shared(signal: AbortSignal): AbortSignal {
+/** @internal Returns a copy of a signal that any number of waits can listen to without a warning. */
+export function shared(signal: AbortSignal): AbortSignal {
   const known = signal.aborted ? signal : copies.get(signal);
   if (known) return known;
   const copy = new AbortController();

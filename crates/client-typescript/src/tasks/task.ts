@@ -34,6 +34,8 @@ export interface JobContext extends Context {
   readonly failure?: Failure | undefined;
   /** For hooks and listeners: true once the function has stopped to wait in a durable step. */
   readonly isWaiting?: boolean;
+  /** See `TaskContext`. */
+  readonly emit?: (chunk: unknown) => void;
 }
 
 export type FailureHandler<Input> = (input: Input, task: DurableContext & { readonly failure: Failure }) => unknown;

@@ -14,6 +14,7 @@ import { type Duration, milliseconds, sleep } from "../time.js";
 import { Connection, type Message } from "./connection.js";
 import { ApiKey, Authority } from "./credentials.js";
 import { decode } from "./json.js";
+import { openLines } from "./lines.js";
 import { Lookout } from "./lookout.js";
 import type { Api } from "./openapi.js";
 import { Outbox } from "./outbox.js";
@@ -75,7 +76,6 @@ function serversOf(options: ConnectionOptions): ConnectionOptions["servers"] {
 
 export class Cluster implements Sender {
   readonly urls: readonly string[];
-  /** The format level in the last answer. */
   formatLevel: number = 0;
   readonly #nodes: Node[];
   readonly #apiKey: ApiKey;
@@ -207,7 +207,9 @@ export class Cluster implements Sender {
       headers["content-length"] = String(Buffer.byteLength(body));
     }
     const silenceMs = limitMs + Math.min(Math.max(this.#timeoutMs / 10, RESPONSE_DELAY_MS / 2), RESPONSE_DELAY_MS);
-    return this.#exchange(connection, { method, path, headers, body, silenceMs, waitMs, signal }, request.expects);
+    const message = { method, path, headers, body, silenceMs, waitMs, signal };
+    if (!request.isStream) return this.#exchange(connection, message, request.expects);
+    return openLines(message, (stream) => this.#exchange(connection, stream)).then((document) => ({ document }));
   }
 
   async #exchange(connection: Connection, message: Message, expects?: string): Promise<Answer> {

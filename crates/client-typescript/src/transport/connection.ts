@@ -2,7 +2,7 @@
 
 import http from "node:http";
 import https from "node:https";
-import type { Duplex } from "node:stream";
+import type { Duplex, Writable } from "node:stream";
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { urlToHttpOptions } from "node:url";
 import { lookupInTurns } from "./addresses.js";
@@ -24,6 +24,10 @@ export interface Message {
   signal?: AbortSignal;
   /** Receives each line of a successful response, which then has no text. */
   onLine?: (line: string) => void;
+  /** Gets the lines. The response pauses while it is full. */
+  reader?: Writable;
+  /** Replaces `silenceMs` once the lines begin. */
+  streamSilenceMs?: number;
   /** Lets the process exit during the exchange. */
   isInBackground?: boolean;
 }
@@ -94,7 +98,8 @@ export class Connection {
       };
       const failUnlessRead = (bytesBefore: number | undefined): void => {
         if (request.destroyed) return;
-        if (request.socket?.bytesRead === bytesBefore) fail(new Error("timed out"), TimedOut);
+        if (request.socket?.bytesRead === bytesBefore && !message.reader?.writableNeedDrain)
+          fail(new Error("timed out"), TimedOut);
         else timer.refresh();
       };
       let timer = setTimeout(onSilence, message.silenceMs);
@@ -109,6 +114,11 @@ export class Connection {
         const status = response.statusCode ?? 0;
         const onLine = status === 200 ? message.onLine : undefined;
         let text = "";
+        if (onLine && message.streamSilenceMs) {
+          clearTimeout(timer);
+          timer = setTimeout(onSilence, message.streamSilenceMs);
+          message.reader?.on("drain", () => timer.refresh() && response.resume());
+        }
         response.setEncoding("utf8");
         response.on("data", (chunk: string) => {
           timer.refresh();
@@ -117,6 +127,7 @@ export class Connection {
           const lines = text.split("\n");
           text = lines.pop() ?? "";
           for (const line of lines) onLine(line);
+          if (message.reader?.writableNeedDrain) response.pause();
         });
         response.on("error", fail);
         response.on("end", () => {

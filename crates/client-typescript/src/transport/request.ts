@@ -22,6 +22,8 @@ export interface Request {
   timeoutMs?: number;
   /** A field without which a successful response cannot come from a node. */
   expects?: string;
+  /** True if the answer is the lines of the response, as they arrive. */
+  isStream?: boolean;
   /** The number of earlier attempts, for a dequeue. */
   retries?: number;
   prefer?: string;
@@ -38,6 +40,8 @@ export interface Answer {
 
 /** Sends requests, and returns the documents of their responses. Tests replace the cluster with another one. */
 export interface Sender {
+  /** The format level in the last answer. */
+  readonly formatLevel?: number;
   send<T>(request: Request): Promise<T>;
 }
 

@@ -12,11 +12,13 @@ import { documentOf, resultsOf } from "../tasks/results.js";
 import { validate } from "../tasks/schema.js";
 import type { Declaration } from "../tasks/task.js";
 import { processing } from "../tasks/tracing.js";
+import { withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { pathOf } from "../transport/request.js";
 import { AttemptContext } from "./context.js";
 import type { Host } from "./host.js";
 import type { Lease } from "./lease.js";
+import { encodeChunk, Live } from "./live.js";
 import { Report } from "./report.js";
 
 export type LeasedTask = Api["TaskDocument"] & { lease: Api["LeaseDocument"] };
@@ -44,6 +46,10 @@ export class Attempt {
   declaration: Declaration | undefined;
   /** Aborted once its worker has begun to stop. */
   stopping: AbortSignal | undefined;
+  /** False if its settlement goes through `ferry push`, which may be too old for output. */
+  carriesOutput: boolean = true;
+  /** Most attempts have neither output nor runs. */
+  live: Live | undefined;
   #controller: AbortController | undefined;
   #report: Report | undefined;
   #host: Host | undefined;
@@ -130,9 +136,23 @@ export class Attempt {
     return this.#report?.loading;
   }
 
-  /** Returns the JSON of a request with the report, if there is one. */
-  withReport(body: string): string {
-    return this.#report?.addTo(body) ?? body;
+  /** Returns the JSON of a request with the report, if there is one. That of a settlement has the last output. */
+  withReport(body: string, outcome?: Outcome): string {
+    let report = this.#report?.json ?? "{}";
+    if (outcome && this.live && this.carriesOutput) report = this.live.addTo(report, stepsOf(outcome));
+    return report === "{}" ? body : withField(body, "report", report);
+  }
+
+  /** Returns `live` for a change. */
+  useLive(): Live {
+    const { sender } = this.#host as Host;
+    this.live ??= new Live(sender, this.task.lease.id, () => this.holder.lose("cancelled", "was cancelled"));
+    return this.live;
+  }
+
+  emit(chunk: unknown): void {
+    const json = encodeChunk(chunk);
+    if (!(this.#ferry && this.#pass?.isReplaying)) this.useLive().emit(json);
   }
 
   /** Removes a progress that the cluster may have rejected. Returns false if there is none. */
@@ -147,16 +167,16 @@ export class Attempt {
     return this.run(ferry, tasks).then(
       (result) => {
         if (this.hasCancelHandler) return this.#startCancelHandler(ferry);
-        if (this.mayHaveStopped) return RELEASED;
+        if (this.mayHaveStopped) return this.#afterOutput(RELEASED);
         if (this.refusal) return ofRefusal(this.refusal.error, deployWaitMs);
-        return this.outcome ?? ofResult(result, name);
+        return this.#afterOutput(this.outcome ?? ofResult(result, name));
       },
       (error) => {
         if (this.hasCancelHandler) return this.#startCancelHandler(ferry);
-        if (this.interruption) return RELEASED;
+        if (this.interruption) return this.#afterOutput(RELEASED);
         if (this.refusal) return ofRefusal(error, deployWaitMs);
         const outcome = this.outcome?.action === "nack" ? this.outcome : ofError(error, tasks.get(name)?.isRetried);
-        return this.#pass?.failedStep ? inStep(outcome, this.#pass.failedStep) : outcome;
+        return this.#afterOutput(this.#pass?.failedStep ? inStep(outcome, this.#pass.failedStep) : outcome);
       },
     );
   }
@@ -172,6 +192,14 @@ export class Attempt {
     return this.task.records ? result.finally(() => this.reportLoading) : result;
   }
 
+  /** Returns an outcome, after the last output if its settlement cannot carry that. */
+  #afterOutput(outcome: Outcome): Outcome | Promise<Outcome> {
+    this.live?.stop();
+    const isLost = this.interruption && this.interruption.code !== "stopping";
+    if (!this.live || isLost || (this.carriesOutput && outcome.action !== "release")) return outcome;
+    return this.live.flush(stepsOf(outcome)).then(() => outcome);
+  }
+
   /** Returns nothing without the permission `read`. */
   async #storedReport(): Promise<Api["TaskDocument"]["report"]> {
     const request = { method: "GET", path: pathOf("tasks", this.task.id), timeoutMs: OPTIONAL_TIMEOUT_MS } as const;
@@ -184,6 +212,7 @@ export class Attempt {
 
   /** If this request fails, the handler starts when the lease runs out. */
   async #startCancelHandler({ sender }: Host): Promise<Outcome> {
+    this.live?.stop();
     const path = pathOf("leases", this.task.lease.id, "release");
     await sender.send({ method: "POST", path, body: "{}", timeoutMs: OPTIONAL_TIMEOUT_MS }).catch(() => {});
     return RELEASED;
@@ -270,4 +299,9 @@ export class Attempt {
     });
     return inputs ? results : results[0];
   }
+}
+
+/** Returns the steps that the last report of an attempt has. */
+function stepsOf({ action }: Outcome): "failed" | undefined {
+  return action === "nack" ? "failed" : undefined;
 }

@@ -45,6 +45,10 @@ export class AttemptContext implements TaskContext {
     return this.#attempt.signal;
   }
 
+  get emit(): TaskContext["emit"] {
+    return (chunk) => this.#attempt.emit(chunk);
+  }
+
   get run(): TaskContext["run"] {
     return this.#bind(run) as TaskContext["run"];
   }

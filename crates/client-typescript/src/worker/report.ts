@@ -50,10 +50,10 @@ export class Report {
     return hadProgress;
   }
 
-  addTo(body: string): string {
-    if (this.#progress === undefined && this.#log.length === 0) return body;
+  get json(): string {
+    if (this.#progress === undefined && this.#log.length === 0) return "{}";
     const log = JSON.stringify({ log: this.#lines() });
-    return withField(body, "report", this.#progress === undefined ? log : withField(log, "progress", this.#progress));
+    return this.#progress === undefined ? log : withField(log, "progress", this.#progress);
   }
 
   #lines(): string[] {

@@ -47,7 +47,7 @@ export class Settlements {
     lease.isHeld = false;
     if (this.#isCarrying && outcome.action === "ack") {
       const item = withField(
-        lease.attempt.withReport(bodyOf(outcome)),
+        lease.attempt.withReport(bodyOf(outcome), outcome),
         "action",
         `"ack","lease":${JSON.stringify(lease.id)}`,
       );
@@ -140,7 +140,7 @@ export class Settlements {
 }
 
 export function requestOf(lease: Lease, outcome: Outcome, key: string | undefined): Request {
-  const body = outcome.action === "release" ? bodyOf(outcome) : lease.attempt.withReport(bodyOf(outcome));
+  const body = outcome.action === "release" ? bodyOf(outcome) : lease.attempt.withReport(bodyOf(outcome), outcome);
   return { method: "POST", path: pathOf("leases", lease.id, outcome.action), body, key, expects: "state" };
 }
 

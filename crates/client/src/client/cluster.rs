@@ -3,8 +3,8 @@ use std::time::Duration;
 
 use ferry_api::{
     AddNode, ApiKeyDocument, ApiKeyList, ApiKeySettings, AuditList, ClusterStatus, Digest,
-    Heartbeat, HistoryDocument, HistoryQuery, PageQuery, SetTime, StoredBackup, TransferLeader, TypeList, TypesQuery,
-    WorkerDocument, WorkerList, WorkerSettings, routes,
+    Heartbeat, HistoryDocument, HistoryQuery, PageQuery, SetTime, StoredBackup, TransferLeader,
+    TypeList, TypesQuery, WorkerDocument, WorkerList, WorkerSettings, routes,
 };
 use ferry_types::{ApiKeyName, NodeId, QueueName, WorkerName};
 

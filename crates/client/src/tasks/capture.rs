@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use ferry_api::{
-    Chunk, WatchEvent, FailedTask, FailureTask, NewTask, OnDependencyFailure, Report, ReportDocument, TaskDocument,
-    TaskState,
+    Chunk, FailedTask, FailureTask, NewTask, OnDependencyFailure, Report, ReportDocument,
+    TaskDocument, TaskState, WatchEvent,
 };
 use ferry_types::limits::FAILURE_SUFFIX;
 use ferry_types::{LeaseToken, QueueName, TaskId, Timestamp, WorkflowId};

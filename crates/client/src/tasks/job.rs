@@ -11,8 +11,8 @@ use serde_json::value::RawValue;
 
 use super::errors::invalid;
 use super::{App, JobError};
-use crate::{Error, Watch};
 use crate::unset::parse_value;
+use crate::{Error, Watch};
 
 /// Time between looks at a workflow that may stall.
 const SHORT_WAIT: Duration = Duration::from_secs(1);

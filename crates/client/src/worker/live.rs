@@ -84,11 +84,17 @@ impl Live {
     }
 
     /// Adds the unconfirmed chunks to a report, and for a nack the failed steps.
-    pub(crate) fn add_to(&self, mut report: Option<Report>, client: &Client, has_failed: bool) -> Option<Report> {
+    pub(crate) fn add_to(
+        &self,
+        mut report: Option<Report>,
+        client: &Client,
+        has_failed: bool,
+    ) -> Option<Report> {
         let state = self.state();
         if !state.chunks.is_empty() && client.format_level() >= Some(LEVEL) {
             let report = report.get_or_insert_default();
-            (report.output, report.output_offset) = (state.chunks.clone().into(), Some(state.offset));
+            (report.output, report.output_offset) =
+                (state.chunks.clone().into(), Some(state.offset));
         }
         if has_failed && !state.failed.is_empty() && client.format_level() >= Some(LEVEL) {
             report.get_or_insert_default().steps.clone_from(&state.failed);
@@ -106,7 +112,12 @@ impl Live {
     }
 
     /// Sends what is new. Returns once the task is cancelled and `must_stop` agrees.
-    pub(super) async fn keep_sending(&self, client: &Client, lease: LeaseId, must_stop: impl Fn() -> bool) {
+    pub(super) async fn keep_sending(
+        &self,
+        client: &Client,
+        lease: LeaseId,
+        must_stop: impl Fn() -> bool,
+    ) {
         loop {
             self.changed.notified().await;
             while self.state().has_steps || !self.state().chunks.is_empty() {
@@ -147,13 +158,16 @@ impl State {
 
     /// Returns the running steps if one of them has become worth a report.
     fn due_steps(&mut self) -> Vec<OpenStep> {
-        let is_due = |(start, is_known): &(Instant, bool)| !is_known && start.elapsed() >= STEP_DELAY;
+        let is_due =
+            |(start, is_known): &(Instant, bool)| !is_known && start.elapsed() >= STEP_DELAY;
         if !self.running.values().any(is_due) {
             return Vec::new();
         }
         self.running.values_mut().for_each(|(_, is_known)| *is_known = true);
         let steps = self.running.iter().take(OPEN_STEPS_MAX);
-        steps.map(|(id, (start, _))| open_step(&id.0, id.1, bounded_millis(start.elapsed()), None)).collect()
+        steps
+            .map(|(id, (start, _))| open_step(&id.0, id.1, bounded_millis(start.elapsed()), None))
+            .collect()
     }
 }
 
@@ -165,6 +179,7 @@ impl Drop for RunningStep<'_> {
 
 fn open_step(name: &str, occurrence: u32, running_ms: u64, error: Option<String>) -> OpenStep {
     let mut step = OpenStep::default();
-    (step.name, step.occurrence, step.running_ms, step.error) = (name.into(), occurrence, running_ms, error);
+    (step.name, step.occurrence, step.running_ms, step.error) =
+        (name.into(), occurrence, running_ms, error);
     step
 }

@@ -49,8 +49,8 @@ use queue_survey::QueueSurvey;
 pub(crate) use registration::Registration;
 
 pub use running_task::RunningTask;
-pub(crate) use running_task::checked_chunk;
 pub(crate) use running_task::bounded_millis;
+pub(crate) use running_task::checked_chunk;
 pub(crate) use settling::check_result;
 
 /// Pause after a failed request. The client has already retried the request until its time limit.

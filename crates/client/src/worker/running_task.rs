@@ -197,7 +197,9 @@ impl Deref for RunningTask {
 }
 
 pub(crate) fn checked_chunk<T: Serialize + ?Sized>(chunk: &T) -> Result<Box<RawValue>, Error> {
-    let invalid = |error: &dyn std::fmt::Display| Error::Invalid(format!("the chunk cannot be stored: {error}"));
+    let invalid = |error: &dyn std::fmt::Display| {
+        Error::Invalid(format!("the chunk cannot be stored: {error}"))
+    };
     let chunk = ferry_api::raw_json(chunk).map_err(|error| invalid(&error))?;
     // The request adds up to six levels.
     let nested = format!("[[[[[[{chunk}]]]]]]");

@@ -173,7 +173,9 @@ impl Machine {
             && !task.is_woken()
             && (task.is_unfinished() || !durable.owes_outcome)
             && (!task.takes_records() || awaited == durable.unfinished_children() as usize)
-            && (!is_abandoned || children == 0 || self.leftovers.contains_key(&(crate::row::LeftoverRow::CHILDREN, id.get())));
+            && (!is_abandoned
+                || children == 0
+                || self.leftovers.contains_key(&(crate::row::LeftoverRow::CHILDREN, id.get())));
         if is_valid { Ok(()) } else { Err("does not match its records".into()) }
     }
 

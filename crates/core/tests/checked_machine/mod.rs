@@ -2,6 +2,7 @@
 //! effects, and that the stored rows restore the same state.
 
 mod events;
+mod output;
 mod records;
 mod spilled;
 mod stored;

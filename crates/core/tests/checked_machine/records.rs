@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ferry_core::command::{Record, RecordKind};
-use ferry_core::row::{Durable, RecordSpan};
+use ferry_core::row::{Durable, LeftoverRow, RecordSpan};
 use ferry_types::TaskId;
 
 use super::stored::Stored;
@@ -41,7 +41,10 @@ impl Stored {
             }
         }
         for (id, list) in &self.records {
-            let left = self.leftovers.get(&(true, *id)).map(|row| (row.first, row.records));
+            let left = self
+                .leftovers
+                .get(&(LeftoverRow::RECORDS, *id))
+                .map(|row| (row.first, row.records));
             let own = self.tasks.get(&TaskId::new(*id)).map(|task| task.record_span());
             let (first, count) = own.map(|it| (it.first, it.count)).or(left).unwrap_or_default();
             assert!(list.keys().all(|it| it.wrapping_sub(first) < count), "records of t{id} stay");

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use ferry_core::command::{Record, RecordKind};
 use ferry_core::row::{
     ApiKeyRow, AuditRow, CountersRow, EndedRow, EventRow, FailureRow, IdempotencyRow, KeyBucketRow,
-    KeyTurnRow, LeadersRow, LeftoverRow, LimitRow, QueueRow, ReleasedLockRow, ReportRow,
-    ScheduleRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
+    KeyTurnRow, LeadersRow, LeftoverKey, LeftoverRow, LimitRow, QueueRow, ReleasedLockRow,
+    ReportRow, ScheduleRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
 };
 use ferry_core::{Change, Machine, RestoreBuilder, StateName};
 use ferry_types::TaskId;
@@ -23,7 +23,7 @@ pub(super) struct Stored {
     cached_replies: BTreeMap<u64, IdempotencyRow>,
     ended: BTreeMap<TaskId, EndedRow>,
     pub(super) records: BTreeMap<u64, BTreeMap<u32, Record>>,
-    pub(super) leftovers: BTreeMap<(bool, u64), LeftoverRow>,
+    pub(super) leftovers: BTreeMap<LeftoverKey, LeftoverRow>,
     pub(super) events: BTreeMap<u64, EventRow>,
     leaders: Option<LeadersRow>,
     /// The tasks whose payloads were deleted after them, with a failure task.
@@ -41,6 +41,7 @@ pub(super) struct Stored {
     api_keys: BTreeMap<String, ApiKeyRow>,
     pub(super) audit: BTreeMap<u64, AuditRow>,
     failures: BTreeMap<(u32, u32), FailureRow>,
+    pub(super) output: super::output::StoredOutput,
     pub(super) spilled: super::spilled::SpilledRows,
 }
 
@@ -51,6 +52,7 @@ impl Stored {
             let row = self.store_change(change);
             assert!(seen.insert(row.clone()), "{row} is stored twice");
         }
+        self.check_output();
     }
 
     /// The other rows of tasks are compared with the tasks after each entry.
@@ -160,6 +162,14 @@ impl Stored {
                 let list = self.records.entry(id.get()).or_default();
                 numbers.numbers().for_each(|number| _ = list.remove(&number));
                 format!("records {numbers:?} of {id}")
+            }
+            Change::PutOutput(id, slot, row) => {
+                self.output.put(*id, *slot, reencoded(row));
+                format!("output {:?} of {id}", *slot..slot + 1)
+            }
+            Change::DeleteOutput(id, slots) => {
+                slots.clone().for_each(|slot| _ = self.output.rows.remove(&(*id, slot)));
+                format!("output {slots:?} of {id}")
             }
             Change::PutLeftover(row) => {
                 self.leftovers.insert(row.key(), reencoded(row));

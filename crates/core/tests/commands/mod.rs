@@ -1,10 +1,10 @@
 //! Short ways to write commands.
 
 use ferry_core::command::{
-    Action, ChangeTask, ChangeTasks, Dequeue, Enqueue, Extend, Idempotency, NewTask, OnConflict,
-    Operation, PutQueue, PutWorker, QueueSettings, Record, Release, Settle, Settlement,
-    StartChildren, Step, SubmitWorkflow, TaskAction, TaskOptions, Transact, Unique, Wake,
-    WorkerSettings, WorkflowTask,
+    Action, ChangeTask, ChangeTasks, Dequeue, Enqueue, Extend, Idempotency, NewOutput, NewTask,
+    OnConflict, Operation, PutQueue, PutWorker, QueueSettings, Record, Release, Report, Settle,
+    Settlement, StartChildren, Step, SubmitWorkflow, TaskAction, TaskOptions, Transact, Unique,
+    Wake, WorkerSettings, WorkflowTask,
 };
 use ferry_core::reply::Lease;
 use ferry_core::{Command, Proposal, Rejection, Reply};
@@ -138,6 +138,15 @@ pub(crate) fn put_worker(
 pub(crate) fn append(lease: Lease, count: usize, bytes: usize) -> Command {
     let records = vec![Record { value: vec![b'1'; bytes].into(), ..Record::default() }; count];
     settle(&[lease], &Action::Extend(Extend { records, ..Extend::default() }))
+}
+
+/// Returns a settlement that adds chunks, each of which begins with its position in the lease.
+pub(crate) fn emit(task: u64, token: u64, offset: u64, count: u64, bytes: usize) -> Settlement {
+    let lines = (offset..offset + count).map(|position| format!("{position:<bytes$}\n"));
+    let output = NewOutput { offset, chunks: lines.collect::<String>().into(), steps: Vec::new() };
+    let report = Report { output: Some(Box::new(output)), ..Report::default() };
+    let action = Some(Action::Extend(Extend::default()));
+    Settlement { task, token, action, report: Some(Box::new(report)) }
 }
 
 pub(crate) fn children(Lease { task, token, .. }: Lease, enqueue: Enqueue) -> Command {

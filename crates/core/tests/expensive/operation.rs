@@ -3,14 +3,14 @@
 use ferry_core::Command;
 use ferry_core::command::{
     Ack, Action, Cancel, CancelWorkflow, DeleteQueue, Dequeue, Enqueue, Extend, LeaseAck, Nack,
-    OnConflict, Release, Retry, StartOver, Step, TaskAction,
+    OnConflict, Release, Retry, Settle, StartOver, Step, TaskAction,
 };
 use ferry_core::reply::Lease;
 use ferry_types::limits::{DEQUEUE_QUEUES_MAX, ERROR_BYTES_MAX, OPERATIONS_MAX};
 
 use crate::commands::{
-    HOUR_MS, append, batch, children, dequeue, leases, set_fair, set_priority, settle, sweep, task,
-    text, transact, unique, wait,
+    HOUR_MS, append, batch, children, dequeue, emit, leases, set_fair, set_priority, settle, sweep,
+    task, text, transact, unique, wait,
 };
 use crate::driver::Driver;
 use crate::random::Random;
@@ -52,6 +52,8 @@ pub(crate) enum Ending {
     DieAndRetry,
     DieAndRedrive,
     StartOver,
+    /// One task has all the output that it can keep, and the others a little.
+    Output,
     /// Each task appends records and waits for a child. All children die, return and end together.
     Children,
 }
@@ -80,6 +82,7 @@ impl Operation {
             DieAndRedrive,
             Ending::Children,
             Ending::StartOver,
+            Ending::Output,
         ]));
         let conflicts = Self::Conflicts {
             on_conflict: random.pick(&[OnConflict::Return, OnConflict::Replace]),
@@ -183,6 +186,14 @@ impl Ending {
             Self::Ack => vec![settle(&held, &Action::Ack(Ack::default()))],
             Self::Children => return with_children(&held, driver),
             Self::StartOver => held.iter().map(|it| start_over(it, driver)).collect(),
+            Self::Output => {
+                let small = held.iter().map(|it| emit(it.task, it.token, 0, 1, 100)).collect();
+                let large = held.iter().take(1).cycle().zip(0..3);
+                let large = large
+                    .map(|(it, turn)| vec![emit(it.task, it.token, 1 + turn * 16, 16, 60_000)]);
+                let settle = |items| Command::Settle(Settle { items });
+                [small].into_iter().chain(large).map(settle).collect()
+            }
             Self::Nack => vec![nack(false)],
             Self::Release => vec![settle(&held, &Action::Release(Release::default()))],
             Self::Extend => vec![settle(&held, &Action::Extend(Extend::default()))],

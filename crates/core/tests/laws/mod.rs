@@ -2,6 +2,7 @@
 //! The laws about answers, API keys and exports are in `tests/laws` of the repository.
 
 mod options;
+mod output;
 mod records;
 mod timing;
 
@@ -56,6 +57,7 @@ fn run(history: &[Step], upgrade_at: usize, seed: u64) -> Machine {
             options.add_to(&mut entry);
             timing.add_to(&mut entry);
             records::add_to(&mut entry, &checked, &mut random);
+            output::add_to(&mut entry, &checked.machine, &mut random);
         }
         // A leader refuses the commands of a higher level.
         let level = |command: &Command| command.feature().map(|feature| feature.level());

@@ -7,6 +7,7 @@ pub(crate) mod endings;
 mod events;
 pub(crate) mod moves;
 pub(crate) mod order;
+mod output;
 mod queues;
 pub(crate) mod records;
 mod refusals;

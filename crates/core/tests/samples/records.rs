@@ -16,6 +16,7 @@ const WAKE: Wake = Wake { signals: 11, outcomes: 12 };
 
 pub(crate) fn check(golden: &mut crate::Golden) {
     super::decisions::check(golden);
+    super::output::check(golden);
     check_commands(golden);
     check_lives(golden);
     let durable = Durable {
@@ -55,7 +56,8 @@ pub(crate) fn check(golden: &mut crate::Golden) {
         TaskRow { durable: Some(Box::new(durable)), ..TaskRow::default() },
     ));
     golden.check(("row-record", RecordRow { task: 21, number: 22, record: record() }));
-    golden.check(("row-leftover", LeftoverRow { task: 23, records: 24, first: 0 }));
+    golden
+        .check(("row-leftover", LeftoverRow { task: 23, records: 24, first: 0, is_output: false }));
     golden.check((
         "reply-signalled",
         StoredReply { reply: Some(Reply::Signalled(Accepted::default())) },
@@ -131,7 +133,10 @@ fn check_lives(golden: &mut crate::Golden) {
         Some(Box::new(ferry_core::command::Unique { key: "k".into(), ..Default::default() }));
     golden.check(("row-former-unique-key", PastLeases { unique, ..PastLeases::default() }));
     golden.check(("row-failed-records", FailedTask { records, ..failed.clone() }));
-    golden.check(("row-leftover-first", LeftoverRow { task: 12, records: 13, first: 14 }));
+    golden.check((
+        "row-leftover-first",
+        LeftoverRow { task: 12, records: 13, first: 14, is_output: false },
+    ));
 
     let mut task = NewTask::default();
     task.options.on_cancel = true;

@@ -50,7 +50,7 @@ pub(super) fn cancelled_task() -> TaskRow {
 
 pub(super) fn report() -> ReportRow {
     let log = vec!["one".into(), "two".into()];
-    let report = Report { progress: Bytes::from_static(b"0.5"), log };
+    let report = Report { progress: Bytes::from_static(b"0.5"), log, output: None };
     ReportRow { task: 137, attempt: 138, at_ms: 139, report }
 }
 
@@ -103,8 +103,7 @@ pub(super) fn change_many() -> ChangeTasks {
         error: Some("boom".into()),
         since_at_most_ms: Some(124),
         since_at_least_ms: Some(127),
-        failure: None,
-        unique: None,
+        ..TaskFilter::default()
     };
     let action = TaskAction::Retry.into();
     ChangeTasks {

@@ -197,7 +197,11 @@ fn settlement(action: &str, lease: &str, words: &mut Words) -> Settlement {
     };
     let report = words.option("report").map(|text| {
         let (progress, log) = text.split_once(':').unwrap_or((&text, ""));
-        Box::new(Report { progress: Bytes::from(progress.to_owned()), log: list(log) })
+        Box::new(Report {
+            progress: Bytes::from(progress.to_owned()),
+            log: list(log),
+            output: None,
+        })
     });
     Settlement { task: lease.task.get(), token: lease.token.get(), action: Some(action), report }
 }
@@ -305,7 +309,7 @@ pub(super) fn task_filter(words: &mut Words) -> TaskFilter {
             .map(|id| id.parse().map(FailureId::get).expect("a failure id")),
         since_at_most_ms: words.duration("since_at_most"),
         since_at_least_ms: words.duration("since_at_least"),
-        unique: None,
+        ..TaskFilter::default()
     }
 }
 

@@ -247,6 +247,8 @@ fn rows(changes: &[Change]) -> Vec<String> {
             Change::PutResult(id, _) => add("result t", id.get(), String::new()),
             Change::PutRecords(_)
             | Change::DeleteRecords(..)
+            | Change::PutOutput(..)
+            | Change::DeleteOutput(..)
             | Change::PutLeftover(_)
             | Change::DeleteLeftover(_) => unreachable!("scripts have no records"),
             Change::PutReport(row) => add("report t", row.task, String::new()),
@@ -311,7 +313,7 @@ pub(crate) fn task(checked: &CheckedMachine, id: TaskId) -> String {
 }
 
 fn report(row: &ReportRow) -> String {
-    let ReportRow { attempt, at_ms, report: Report { progress, log }, .. } = row;
+    let ReportRow { attempt, at_ms, report: Report { progress, log, .. }, .. } = row;
     let progress = String::from_utf8_lossy(progress);
     format!("{progress}:{} (attempt {attempt} at {})", log.join(","), time(*at_ms))
 }

@@ -347,7 +347,7 @@ fn settlement() -> impl Strategy<Value = RandomSettlement> {
         1 => Just(Action::Release(Release { delay_ms: 0, lost: true, late: false, wake: None, room: None })),
     ];
     let token_offset = prop_oneof![20 => Just(0), 1 => 1..3_u64];
-    let report = |lines| Report { progress: Bytes::new(), log: vec!["line".into(); lines] };
+    let report = |lines| Report { log: vec!["line".into(); lines], ..Report::default() };
     let report = option::weighted(0.2, (0..3_usize).prop_map(report));
     (0..8_usize, token_offset, action, report).prop_map(|(offset, token_offset, action, report)| {
         RandomSettlement { report, offset, token_offset, action }

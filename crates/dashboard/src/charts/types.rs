@@ -18,7 +18,8 @@ pub(crate) fn type_chart(Serde(history): Serde<TypeHistory>, kind: &str, tasks: 
     let times = |series: &Series| points(&series[start..], "ms", history.step_ms);
     // Some points cover only a part of their step.
     let rate = |counts: &Series| {
-        let [counts, millis] = [counts, &history.measured_ms].map(|it| points(&it[start..], "per second", 1_000));
+        let [counts, millis] =
+            [counts, &history.measured_ms].map(|it| points(&it[start..], "per second", 1_000));
         let rates = counts.into_iter().zip(millis);
         rates.map(|(count, millis)| Some(count? * 1_000.0 / millis?.max(1_000.0))).collect()
     };
@@ -26,7 +27,11 @@ pub(crate) fn type_chart(Serde(history): Serde<TypeHistory>, kind: &str, tasks: 
     let (title, unit, lines) = match kind {
         "run" => ("Running time", "ms", quantiles(&history.run_p50_ms, &history.run_p95_ms)),
         "wait" => ("Waiting time", "ms", quantiles(&history.wait_p50_ms, &history.wait_p95_ms)),
-        _ => ("Attempts", "per second", vec![("Succeeded", rate(&history.succeeded)), ("Failed", rate(&history.failed))]),
+        _ => (
+            "Attempts",
+            "per second",
+            vec![("Succeeded", rate(&history.succeeded)), ("Failed", rate(&history.failed))],
+        ),
     };
     let period = Period::new(history.first_at, history.step_ms, start..history.measured_ms.len());
     let marks = history.deploys.iter().map(|deploy| Mark {
@@ -41,13 +46,16 @@ pub(crate) fn type_chart(Serde(history): Serde<TypeHistory>, kind: &str, tasks: 
 /// The page has links to the same tasks for people without a pointer.
 fn links(period: Period, step_ms: u64, tasks: &str) -> String {
     let now = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or_default();
-    let age = |span: u64| now.saturating_sub(period.first + period.length * span / SPANS) / 1_000 * 1_000;
+    let age =
+        |span: u64| now.saturating_sub(period.first + period.length * span / SPANS) / 1_000 * 1_000;
     let mut html = "<div class=spans aria-hidden=true>".to_owned();
     for span in 0..SPANS {
         let (older, newer) = (age(span + 1).saturating_sub(step_ms), age(span) + 1_000);
-        let older = Some(format!("&min_age_ms={older}")).filter(|_| span + 1 < SPANS).unwrap_or_default();
+        let older =
+            Some(format!("&min_age_ms={older}")).filter(|_| span + 1 < SPANS).unwrap_or_default();
         let link = super::escaped(&format!("{tasks}&max_age_ms={newer}{older}"));
-        let _ = write!(html, "<a tabindex=-1 href='{link}' title='Show the tasks of this time'></a>");
+        let _ =
+            write!(html, "<a tabindex=-1 href='{link}' title='Show the tasks of this time'></a>");
     }
     html + "</div>"
 }

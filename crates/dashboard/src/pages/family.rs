@@ -50,12 +50,15 @@ pub(super) async fn timeline(path: &str, api: Api<'_>) -> Result<Value, Problem>
     let (mut tree, mut next) = (Vec::new(), children(&task, &timeline, 0, api).await);
     while let Some((id, depth)) = next.pop().filter(|_| tree.len() < TREE_MAX) {
         // It may have been removed, or be in a queue that the user cannot read.
-        let Ok(child) = read::<TaskDocument>(&format!("/v1/tasks/{id}?consistency=stale"), api).await else {
+        let Ok(child) =
+            read::<TaskDocument>(&format!("/v1/tasks/{id}?consistency=stale"), api).await
+        else {
             continue;
         };
         let (is_done, mut step) = (child.state == TaskState::Succeeded, None);
         if !is_done {
-            let steps = Timeline::new(&child, &records(id, api).await.unwrap_or_default(), ROWS_MAX);
+            let steps =
+                Timeline::new(&child, &records(id, api).await.unwrap_or_default(), ROWS_MAX);
             next.extend(children(&child, &steps, depth + 1, api).await);
             step = steps.into_current();
         }
@@ -67,12 +70,18 @@ pub(super) async fn timeline(path: &str, api: Api<'_>) -> Result<Value, Problem>
 }
 
 /// Returns some children with their depth, the most troubled last.
-async fn children(task: &TaskDocument, steps: &Timeline, depth: usize, api: Api<'_>) -> Vec<(TaskId, usize)> {
+async fn children(
+    task: &TaskDocument,
+    steps: &Timeline,
+    depth: usize,
+    api: Api<'_>,
+) -> Vec<(TaskId, usize)> {
     let mut ids = Vec::new();
     // The records of a parent do not show which unfinished children are failing.
     if task.unfinished_children > 0 {
         let filter = format!("parent={}&state=retrying&limit={CHILDREN_MAX}", task.id);
-        let list: TaskList = read(&format!("/v1/tasks?{filter}&consistency=stale"), api).await.unwrap_or_default();
+        let list: TaskList =
+            read(&format!("/v1/tasks?{filter}&consistency=stale"), api).await.unwrap_or_default();
         ids.extend(list.tasks.iter().map(|child| child.id));
     }
     let mut calls: Vec<_> = steps.rows.iter().rev().collect();
@@ -94,5 +103,7 @@ pub(super) async fn step(path: &str, query: &Query, api: Api<'_>) -> Result<Valu
     let step = number.and_then(|number| Timeline::values(&task, &records, number));
     let missing = || Problem::new(StatusCode::NOT_FOUND, "The task has no such step.");
     let (row, values) = step.ok_or_else(missing)?;
-    Ok(context! { task => task.id.to_string(), row => Value::from(Serde(row)), values => Value::from(Serde(values)) })
+    Ok(
+        context! { task => task.id.to_string(), row => Value::from(Serde(row)), values => Value::from(Serde(values)) },
+    )
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ferry_api::{QueueDocument, TaskDocument};
 use ferry_api::headers::FERRY_TIMEOUT_MS;
+use ferry_api::{QueueDocument, TaskDocument};
 use futures::future::join_all;
 use http::{StatusCode, Uri};
 use minijinja::value::Serde;

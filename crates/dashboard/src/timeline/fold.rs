@@ -163,7 +163,11 @@ impl<'a> Records<'a> {
             (None, value) if value == "{}" => ("timed out", String::new()),
             (_, value) => ("ended", value),
         };
-        Row { detail, records: Vec::from_iter(signal.copied()), ..row("wait", first, state, decision.at) }
+        Row {
+            detail,
+            records: Vec::from_iter(signal.copied()),
+            ..row("wait", first, state, decision.at)
+        }
     }
 
     fn open_wait(&self, record: &RecordDocument) -> Row {
@@ -216,7 +220,10 @@ impl<'a> Records<'a> {
                 Row { awaited, ..self.open("call", first) }
             }
         };
-        let records = children.iter().filter_map(|child| self.outcomes.get(&child.2?.child?).copied()).collect();
+        let records = children
+            .iter()
+            .filter_map(|child| self.outcomes.get(&child.2?.child?).copied())
+            .collect();
         let mut ids = children.iter().filter_map(|child| child.1);
         let children = ids.by_ref().take(LISTED_MAX).collect();
         Row { detail, records, children, more_children: ids.count(), ..row }
@@ -284,7 +291,8 @@ fn run(record: &RecordDocument) -> Row {
 
 fn row(method: &'static str, first: &RecordDocument, state: &'static str, end: Timestamp) -> Row {
     let step = first.step();
-    let name = step.as_ref().map_or_else(|| first.name.clone(), |(name, earlier)| title(name, *earlier));
+    let name =
+        step.as_ref().map_or_else(|| first.name.clone(), |(name, earlier)| title(name, *earlier));
     let (duration, times) = (between(first.at, end), [first.at, end.max(first.at)]);
     Row { method, name, step, state, duration, times, ..Row::default() }
 }

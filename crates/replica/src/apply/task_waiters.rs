@@ -59,7 +59,8 @@ impl TaskWaiters {
         }
         let tasks = self.tasks();
         for (id, row) in changes.iter().filter_map(Change::task) {
-            let first = if row.is_none_or(TaskRow::has_outcome) { Until::End } else { Until::Change };
+            let first =
+                if row.is_none_or(TaskRow::has_outcome) { Until::End } else { Until::Change };
             let waiters = tasks.range((id, first)..).take_while(|(key, _)| key.0 == id);
             waiters.for_each(|(_, waiters)| waiters.send_replace(()));
         }

@@ -1,5 +1,5 @@
-use ferry_api::{Code, Permissions};
 use ferry_api::routes::Access;
+use ferry_api::{Code, Permissions};
 use ferry_core::command::TaskFilter;
 use ferry_core::{ApiKeyView, Death, Machine, WorkerView};
 use ferry_types::{Permission, TaskId, Timestamp};
@@ -42,7 +42,9 @@ impl<'a> Grants<'a> {
     pub(crate) fn document(&self) -> Permissions {
         let mut all = Permissions::default();
         all.admin = self.api_key.is_none();
-        let of = |permission| self.api_key.map(|it| patterns(&it, permission).to_vec()).unwrap_or_default();
+        let of = |permission| {
+            self.api_key.map(|it| patterns(&it, permission).to_vec()).unwrap_or_default()
+        };
         (all.produce, all.consume) = (of(Permission::Produce), of(Permission::Consume));
         (all.manage, all.read) = (of(Permission::Manage), of(Permission::Read));
         all

@@ -149,7 +149,8 @@ impl HttpService {
         }
         // Other responses are wholly in memory, which a client must not hold for long.
         if [routes::GET_BACKUP.path, routes::FOLLOW_EVENTS.path].contains(&path.as_str())
- || routes::WATCH_TASK.parameter_in(&path).is_some() {
+            || routes::WATCH_TASK.parameter_in(&path).is_some()
+        {
             self.activity.allow_pauses();
         }
         response

@@ -63,7 +63,8 @@ impl Metric<'_> {
         count: u64,
         seconds: f64,
     ) {
-        let buckets = buckets.into_iter().map(|(ms, count)| ((ms as f64 / 1_000.0).to_string(), count));
+        let buckets =
+            buckets.into_iter().map(|(ms, count)| ((ms as f64 / 1_000.0).to_string(), count));
         for (bound, count) in buckets.chain([("+Inf".to_owned(), count)]) {
             self.sample("_bucket", &[labels, &[("le", bound.as_str())]].concat(), count);
         }

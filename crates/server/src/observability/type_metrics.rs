@@ -25,7 +25,8 @@ pub(super) fn write(out: &mut Exposition, types: &[TypeView]) {
     counter("ferry_type_succeeded_total", "Tasks that succeeded.", |it| it.succeeded);
     counter("ferry_type_failed_total", "Attempts that failed or lost their lease.", |it| it.failed);
     counter("ferry_type_dead_total", "Attempts after which the task was dead.", |it| it.dead);
-    let help = "Time for which tasks waited for a worker, without retries and tasks with dependencies.";
+    let help =
+        "Time for which tasks waited for a worker, without retries and tasks with dependencies.";
     let mut waits = out.histogram("ferry_type_wait_seconds", help);
     types.clone().for_each(|(labels, totals)| histogram(&mut waits, &labels, &totals.waits));
     let help = "Time from a lease to its success or failure.";
@@ -54,6 +55,8 @@ mod tests {
         let (queue, task_type) = (QueueName::from_stored("q"), Some("a\"} 1\n\\".into()));
         let mut out = Exposition::default();
         write(&mut out, &[TypeView { queue, task_type, totals: TypeTotals::default() }]);
-        assert!(out.into_text().contains(r#"ferry_type_dead_total{queue="q",type="a\"} 1\n\\"} 0"#));
+        assert!(
+            out.into_text().contains(r#"ferry_type_dead_total{queue="q",type="a\"} 1\n\\"} 0"#)
+        );
     }
 }

@@ -40,7 +40,10 @@ pub(super) async fn put(
 }
 
 /// `GET /v1/permissions`.
-pub(super) async fn permissions(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
+pub(super) async fn permissions(
+    services: Services,
+    request: ApiRequest,
+) -> Result<Response, ApiError> {
     let (index, permissions) =
         access::view(&services, &request, |index, _, grants| Ok((index, grants.document())))?;
     Ok(response::json(hyper::StatusCode::OK, index, &permissions))

@@ -13,7 +13,10 @@ use crate::response::{self, ApiError};
 use crate::state::Services;
 
 /// `GET /v1/history`.
-pub(super) async fn of_cluster(services: Services, request: ApiRequest) -> Result<Response, ApiError> {
+pub(super) async fn of_cluster(
+    services: Services,
+    request: ApiRequest,
+) -> Result<Response, ApiError> {
     let document = services.history.document(services.config.node, None, period(&request)?);
     Ok(response::json(StatusCode::OK, services.replica.applied_index(), &document))
 }
@@ -58,7 +61,8 @@ pub(super) async fn of_type(
     let (index, _) = readable_queue(&services, &request, &queue)?;
     let (node, offset) = (services.config.node, services.replica.time_offset());
     let key = (queue.into(), task_type);
-    let document = services.history.measure_types(&services.replica).history(node, &key, period, offset);
+    let document =
+        services.history.measure_types(&services.replica).history(node, &key, period, offset);
     Ok(response::json(StatusCode::OK, index, &document))
 }
 
@@ -69,7 +73,11 @@ fn period(request: &ApiRequest) -> Result<Period, ApiError> {
 }
 
 /// Returns the number of a queue.
-fn readable_queue(services: &Services, request: &ApiRequest, queue: &QueueName) -> Result<(LogIndex, u32), ApiError> {
+fn readable_queue(
+    services: &Services,
+    request: &ApiRequest,
+    queue: &QueueName,
+) -> Result<(LogIndex, u32), ApiError> {
     access::view(services, request, |index, machine, grants| {
         grants.check(Permission::Read, queue.as_str())?;
         let missing = Rejection::QueueNotFound(QueueNotFound { queue: queue.as_str().into() });

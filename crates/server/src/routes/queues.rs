@@ -337,13 +337,13 @@ pub(super) async fn forecast(
     let select = |machine: &Machine, grants: &Grants<'_>| {
         grants.check(Permission::Read, queue.as_str())?;
         let name = queue.as_str();
- Ok((machine.queue(name).zip(machine.traffic(name, now)), machine.limits_of_queue(name)))
+        Ok((machine.queue(name).zip(machine.traffic(name, now)), machine.limits_of_queue(name)))
     };
     respond(&services, &request, select, |(view, limits)| {
         let (view, traffic) = view.ok_or_else(|| queue_not_found(&queue))?;
         let mut forecast = translate::forecast_document(view, &traffic, now, query);
- forecast.ignores.extend(limits.into_iter().map(Into::into));
- Ok(forecast)
+        forecast.ignores.extend(limits.into_iter().map(Into::into));
+        Ok(forecast)
     })
     .await
 }

@@ -1,9 +1,9 @@
 //! Records and waits.
 
 use ferry_api as api;
-use ferry_core::{StateName, TaskView};
 use ferry_core::command::{OpenStep, Record, RecordKind, Wake};
 use ferry_core::row::{OutputRow, TimeOffset};
+use ferry_core::{StateName, TaskView};
 use ferry_types::{TaskId, record_names};
 
 use super::task::{json_bytes, raw_json};
@@ -118,7 +118,8 @@ pub(crate) fn open_steps(
             (None, false) => api::StepState::Interrupted,
         };
         (it.at, it.duration_ms) = (offset.real_of_millis(row.at_ms), Some(step.running_ms));
-        (it.name, it.occurrence, it.error, it.tries) = (step.name, step.occurrence, step.error, Some(row.tries));
+        (it.name, it.occurrence, it.error, it.tries) =
+            (step.name, step.occurrence, step.error, Some(row.tries));
         it
     };
     row.steps.into_iter().filter(is_open).map(document).collect()

@@ -7,8 +7,8 @@ use super::db::Memtable;
 use super::keyspace::{
     APPLIED_KEY, COUNTERS_KEY, LEADERS_KEY, MEMBERSHIP_KEY, api_key_key, audit_key, bucket_key,
     ended_key, error_key, events_key, failure_key, history_key, idempotency_key, lane_key,
-    leftover_key, limit_key, output_key, payload_key, queue_key, record_key, released_lock_key, report_key,
-    result_key, schedule_key, task_key, wait_key, worker_key, workflow_key,
+    leftover_key, limit_key, output_key, payload_key, queue_key, record_key, released_lock_key,
+    report_key, result_key, schedule_key, task_key, wait_key, worker_key, workflow_key,
 };
 use crate::row::{LogIdRow, StoredMembershipRow};
 use crate::{LogId, Membership};

@@ -96,8 +96,15 @@ impl Keyspace {
     ];
 
     /// The rows of tasks that are only on disk. Their keys begin with the task's number.
-    pub(crate) const CONTENTS: [Self; 7] =
-        [Self::Payload, Self::Result, Self::Report, Self::Record, Self::Error, Self::History, Self::Output];
+    pub(crate) const CONTENTS: [Self; 7] = [
+        Self::Payload,
+        Self::Result,
+        Self::Report,
+        Self::Record,
+        Self::Error,
+        Self::History,
+        Self::Output,
+    ];
 
     /// Returns true if each key of this type consists of the tag and eight bytes.
     pub(crate) const fn is_numbered(self) -> bool {

@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use super::{Kind, Operation, local, read, write};
 use crate::openapi::parameters::{
     DequeueHeaders, EnqueueHeaders, EnqueueQuery, EventsHeaders, EventsQuery, MinimalHeaders,
-    ResultHeaders, SignalQuery, WatchHeaders, StoredQuery, WorkflowFilter,
+    ResultHeaders, SignalQuery, StoredQuery, WatchHeaders, WorkflowFilter,
 };
 use crate::routes::*;
 use crate::*;

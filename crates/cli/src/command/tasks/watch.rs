@@ -3,7 +3,10 @@
 use std::io::{self, IsTerminal, Write};
 
 use clap::Args;
-use ferry_api::{Chunk, StepDocument, TaskDocument, TaskState, WatchEvent, error_summary, escape_line, escape_lines};
+use ferry_api::{
+    Chunk, StepDocument, TaskDocument, TaskState, WatchEvent, error_summary, escape_line,
+    escape_lines,
+};
 use ferry_client::Client;
 use ferry_types::{LeaseToken, TaskId};
 
@@ -35,8 +38,13 @@ impl Watch {
         let mut watch = client.watch(self.task).after(self.after.unwrap_or(0).to_string());
         let (mut printer, mut last) = (Printer::default(), None);
         while let Some(json) = watch.next_json().await? {
-            let event: WatchEvent = ferry_api::read_response(json.get().as_bytes()).unwrap_or_default();
-            if global.output().json { global.output().document(&json)? } else { printer.print(&event)? }
+            let event: WatchEvent =
+                ferry_api::read_response(json.get().as_bytes()).unwrap_or_default();
+            if global.output().json {
+                global.output().document(&json)?
+            } else {
+                printer.print(&event)?
+            }
             last = if event.removed { None } else { event.task.or(last) };
         }
         match last {
@@ -54,7 +62,9 @@ impl Printer {
         }
         let gap = event.gap.map(|gap| format!("chunks {} to {} were dropped", gap.first, gap.last));
         let mut notes = Vec::from_iter(gap.into_iter().chain(event.step.as_ref().map(step)));
-        for (known, text) in self.known.iter_mut().zip(event.task.as_deref().map(task).unwrap_or_default()) {
+        for (known, text) in
+            self.known.iter_mut().zip(event.task.as_deref().map(task).unwrap_or_default())
+        {
             if !text.is_empty() && *known != text {
                 known.clone_from(&text);
                 notes.push(text);
@@ -67,7 +77,10 @@ impl Printer {
 
     fn chunk(&mut self, chunk: &Chunk) -> io::Result<()> {
         if self.token.replace(chunk.token).is_some_and(|token| token != chunk.token) {
-            self.note(&format!("the output goes on with a new lease, in attempt {}", chunk.attempt))?;
+            self.note(&format!(
+                "the output goes on with a new lease, in attempt {}",
+                chunk.attempt
+            ))?;
         }
         let json = chunk.value.get();
         let text = serde_json::from_str(json).unwrap_or_else(|_| one_line(json) + "\n");
@@ -91,7 +104,8 @@ fn step(step: &StepDocument) -> String {
 fn task(task: &TaskDocument) -> [String; 3] {
     let has_failed = matches!(task.state, TaskState::Retrying | TaskState::Dead);
     let error = task.last_error.as_deref().filter(|_| has_failed).map(error_summary);
-    let detail = task.result.as_ref().map(|it| one_line(it.get())).or(error).map(|it| format!(": {it}"));
+    let detail =
+        task.result.as_ref().map(|it| one_line(it.get())).or(error).map(|it| format!(": {it}"));
     let attempt = Some(task.attempt).filter(|it| *it > 1).map(|it| format!(" in attempt {it}"));
     let state = if task.wake.is_some() { "waiting".into() } else { task.state.to_string() };
     let progress = task.report.as_ref().and_then(|it| it.progress.as_ref());

@@ -193,7 +193,11 @@ class Service:
     async def _connect(self) -> None:
         """Declares the application, however long the cluster is unreachable."""
         servers = ", ".join(self._client.servers.urls)
-        complain = partial(log.warning, "waiting for the cluster at %s", servers)
+
+        def complain() -> None:
+            reason = self._client.cluster.last_failure
+            log.warning("waiting for the cluster at %s: %s", servers, reason)
+
         timer = asyncio.get_running_loop().call_later(PATIENCE, complain)
         try:
             while not self.started.done():

@@ -177,7 +177,7 @@ class BatchRunner:
 
 
 class BatchReport(Report):
-    """Passes the progress and the output of each job on. A line of the log belongs to no single job."""
+    """Passes on the progress and the output of each job. The log belongs to no single job."""
 
     def __init__(self, members: list[Attempt]) -> None:
         super().__init__()

@@ -243,7 +243,7 @@ class Recorder(Producer):
     def captured_events(
         self, task_id: str, after: str | int | None
     ) -> list[tuple[str, dict[str, Any]]]:
-        """Runs the job like `result`, and returns its output and its end."""
+        """Returns the output and the end of a job that has run."""
         task = self.run(self.wait(task_id, None))
         output, fields = task.get("output", []), {"attempt": 1, "token": task["lease"]["token"]}
         events: list[tuple[str, dict[str, Any]]] = [

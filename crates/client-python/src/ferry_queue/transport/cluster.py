@@ -76,6 +76,7 @@ class Cluster:
         # The level in the last answer, or 0 if the nodes are too old to report one.
         self.format_level = 0
         self.has_answered = False
+        self.last_failure = "no answer"
         self.node_share = 1.0 if environ.get("FERRY_WHOLE_TIMEOUT") == "1" else NODE_SHARE
         self.response_delay = min(max(timeout / 10, RESPONSE_DELAY / 2), RESPONSE_DELAY)
         self.api_key = ApiKey(api_key)
@@ -149,7 +150,9 @@ class Cluster:
         """Returns the exception for a failed connection. A timeout ends all waits at its node."""
         if isinstance(error, TimeoutError):
             self._lookout.get().give_up(url)
-        return failure_from(error)
+        failure = failure_from(error)
+        self.last_failure = str(failure)
+        return failure
 
     def has_new_key(self, response: Response, sent: str) -> bool:
         """Returns True if a node has rejected the API key `sent`, and there is a new one."""

@@ -21,9 +21,15 @@ from ferry_queue.transport.http import (
 from ferry_queue.transport.resolver import Resolver
 from ferry_queue.transport.watch import Alarm, Watch
 
+# Bytes of a stream beyond which the connection waits for its reader.
+UNREAD_BYTES_MAX = 1 << 20
+
 
 class Connection(asyncio.Protocol):
     """A connection that sends one request at a time."""
+
+    _is_stream = False
+    _unread = 0
 
     def __init__(self, watch: Watch | None = None) -> None:
         self._watch = watch or Watch()

@@ -124,7 +124,7 @@ export class Watchdog {
     else forget();
     if (!lease.isHeld) return undefined;
     lease.wasSettledAside = () => Atomics.load(this.#cells, position + SETTLED) === BigInt(lease.attempt.context.token);
-    const ack = outcome.action === "ack" && lease.attempt.withReport(bodyOf(outcome));
+    const ack = outcome.action === "ack" && lease.attempt.withReport(bodyOf(outcome), outcome);
     if (ack && Buffer.byteLength(ack) <= 8 * (JOB_CELLS - ACK)) {
       Atomics.store(this.#cells, position + ACK_LENGTH, BigInt(this.#bytes.write(ack, 8 * (position + ACK))));
       return undefined;

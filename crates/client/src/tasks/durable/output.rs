@@ -41,7 +41,9 @@ impl<S> Context<S> {
         };
         pass.update_output(false);
         match &mut pass.scheduler().replaying {
-            Replaying::Unknown(held) => held.extend((held.len() < CHUNKS_PER_REPORT_MAX).then_some(chunk)),
+            Replaying::Unknown(held) => {
+                held.extend((held.len() < CHUNKS_PER_REPORT_MAX).then_some(chunk))
+            }
             Replaying::Until(_) => {}
             Replaying::Over => self.live().emit(chunk),
         }
@@ -57,11 +59,18 @@ impl Pass {
             && (is_new || scheduler.clock.is_some())
         {
             let last = scheduler.history.steps.iter().max_by_key(|(_, past)| past.first_index);
-            held.drain(..).filter(|_| last.is_none()).for_each(|chunk| self.task.live().emit(chunk));
-            scheduler.replaying = last.map_or(Replaying::Over, |(id, _)| Replaying::Until(id.clone()));
+            held.drain(..)
+                .filter(|_| last.is_none())
+                .for_each(|chunk| self.task.live().emit(chunk));
+            scheduler.replaying =
+                last.map_or(Replaying::Over, |(id, _)| Replaying::Until(id.clone()));
         }
         if let Replaying::Until(last) = &scheduler.replaying
-            && (is_new || scheduler.uses.get(&(last.method, last.name.clone())).is_some_and(|it| it.count > last.occurrence))
+            && (is_new
+                || scheduler
+                    .uses
+                    .get(&(last.method, last.name.clone()))
+                    .is_some_and(|it| it.count > last.occurrence))
         {
             scheduler.replaying = Replaying::Over;
         }

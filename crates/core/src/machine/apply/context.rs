@@ -231,8 +231,8 @@ impl<'a> ApplyContext<'a> {
             self.note_removal(Ending::of(id, &task));
         }
         if let Some(output) = task.output() {
- self.leave_output(id, output);
- }
+            self.leave_output(id, output);
+        }
         self.remove_from_workflow(&task);
         self.note_removed_run(id, &task);
         self.changes.add_wakeups(&self.machine.queues, &task, &transition);

@@ -18,7 +18,11 @@ impl ApplyContext<'_> {
     }
 
     /// Counts the end of a lease for the type of its task. `count` gets the time since the start.
-    pub(super) fn count_attempt(&mut self, id: TaskId, count: impl FnOnce(Option<u64>) -> TypeCount) {
+    pub(super) fn count_attempt(
+        &mut self,
+        id: TaskId,
+        count: impl FnOnce(Option<u64>) -> TypeCount,
+    ) {
         let now = self.machine.now();
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
         // A late ack says nothing about the time of its attempt.

@@ -72,7 +72,10 @@ impl ApplyContext<'_> {
         if counts_as != CountsAs::Nothing {
             // Nobody knows for how long a lost attempt has run.
             let is_known = reason == LeaseEnd::Failed;
-            self.count_attempt(id, |ms| TypeCount::Failed { ran_ms: ms.filter(|_| is_known), is_dead });
+            self.count_attempt(id, |ms| TypeCount::Failed {
+                ran_ms: ms.filter(|_| is_known),
+                is_dead,
+            });
         }
         if is_dead {
             self.mark_dead(id, event, |task| {

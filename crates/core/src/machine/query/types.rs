@@ -27,7 +27,9 @@ impl Machine {
                 let is_counted = |task_type: &str| {
                     let number = self.queues.number(name);
                     let mut series = self.types.series().iter();
-                    series.any(|it| Some(it.queue) == number && it.task_type.as_deref() == Some(task_type))
+                    series.any(|it| {
+                        Some(it.queue) == number && it.task_type.as_deref() == Some(task_type)
+                    })
                 };
                 is_for_queue(&scope.queue)
                     || scope.queue.is_none() && scope.task_type.as_deref().is_some_and(is_counted)

@@ -89,7 +89,8 @@ impl TypeStats {
         }
         let position = search(&self.series).err()?;
         let totals = Box::new(TypeTotals { began_at: now, ..TypeTotals::default() });
-        let series = Series { queue: key.0, task_type: key.1.map(Into::into), used_at: now, totals };
+        let series =
+            Series { queue: key.0, task_type: key.1.map(Into::into), used_at: now, totals };
         self.series.insert(position, series);
         Some(position)
     }

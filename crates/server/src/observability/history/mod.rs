@@ -46,12 +46,17 @@ struct Measurements {
 impl History {
     /// Creates an empty history that begins at `now`.
     pub(crate) fn new(now: Timestamp, offset: watch::Receiver<TimeOffset>) -> Self {
-        let timelines = PERIODS.map(|period| Timeline::new(period, now.as_millis() / step_ms(period)));
+        let timelines =
+            PERIODS.map(|period| Timeline::new(period, now.as_millis() / step_ms(period)));
         Self::with(now, offset, (timelines, Types::default()))
     }
 
     /// Continues the history in a file, if there is one.
-    pub(crate) fn open(file: &ChartsFile, now: Timestamp, offset: watch::Receiver<TimeOffset>) -> Self {
+    pub(crate) fn open(
+        file: &ChartsFile,
+        now: Timestamp,
+        offset: watch::Receiver<TimeOffset>,
+    ) -> Self {
         match file.read() {
             Some(saved) => Self::with(now, offset, saved),
             None => Self::new(now, offset),
@@ -72,7 +77,8 @@ impl History {
     pub(crate) async fn save(self: Arc<Self>, file: ChartsFile) -> Duration {
         let write = move || {
             let bytes = ChartsFile::encode(&(&self.lock().timelines, &*self.types()));
-            file.write(&bytes).inspect_err(|error| tracing::debug!(%error, "cannot save the charts"))
+            file.write(&bytes)
+                .inspect_err(|error| tracing::debug!(%error, "cannot save the charts"))
         };
         let written = tokio::task::spawn_blocking(write).await;
         written.ok().and_then(Result::ok).unwrap_or(file::INTERVAL_MIN)

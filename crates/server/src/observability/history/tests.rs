@@ -110,7 +110,7 @@ fn the_most_active_queues_have_series() {
     record(&history, 4, &queues(1_005, 4));
     let (events, _) = series(&history, Period::Hour);
     assert_eq!(last(&events.enqueued), [Some(1_000)]);
-    assert_eq!(history.lock().seconds.queues(), QUEUES_MAX);
+    assert_eq!(history.lock().timelines[0].queues(), QUEUES_MAX);
 }
 
 #[test]

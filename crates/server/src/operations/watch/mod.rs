@@ -68,7 +68,11 @@ impl Watched {
     ///
     /// # Errors
     /// The caller may not read the task, but has another permission for its queue.
-    pub(crate) fn find(machine: &Machine, grants: &Grants<'_>, id: TaskId) -> Result<Option<Self>, ApiError> {
+    pub(crate) fn find(
+        machine: &Machine,
+        grants: &Grants<'_>,
+        id: TaskId,
+    ) -> Result<Option<Self>, ApiError> {
         if let Some(death) = grants.only_death(machine, id) {
             let hidden_from = death.task.moved.as_ref().map_or(0, |moved| moved.first_token);
             let (task, has_payload) = (death.task, death.has_payload);
@@ -76,7 +80,12 @@ impl Watched {
         }
         let find = |id| {
             let task = machine.death(id).map(|death| death.task).or_else(|| machine.task(id))?;
-            Some(Self { task, has_payload: true, span: machine.record_span(id)?, hidden_from: u64::MAX })
+            Some(Self {
+                task,
+                has_payload: true,
+                span: machine.record_span(id)?,
+                hidden_from: u64::MAX,
+            })
         };
         Ok(grants.visible_task(machine, id)?.and_then(find))
     }
@@ -111,7 +120,13 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    pub(crate) fn new(services: Services, request: &ApiRequest, id: TaskId, waiter: TaskWaiter, after: Position) -> Self {
+    pub(crate) fn new(
+        services: Services,
+        request: &ApiRequest,
+        id: TaskId,
+        waiter: TaskWaiter,
+        after: Position,
+    ) -> Self {
         let sent = Sent { position: after, ..Sent::default() };
         Self { services, standing: Standing::of(request), id, waiter, sent }
     }
@@ -130,7 +145,8 @@ impl Watch {
             if self.sent.is_complete {
                 let woken = timeout(CHECK_INTERVAL, self.waiter.woken());
                 if self.services.stopping.run_until_cancelled(woken).await?.is_err() {
-                    if !self.services.replica.is_caught_up() || !self.standing.holds(&self.services) {
+                    if !self.services.replica.is_caught_up() || !self.standing.holds(&self.services)
+                    {
                         return None;
                     }
                     if Instant::now() >= keep_alive_at {
@@ -151,9 +167,10 @@ impl Watch {
 
     async fn read(&self) -> Option<Events> {
         let (replica, id) = (self.services.replica.clone(), self.id);
-        let (index, watched) = self.standing.view(&self.services, |index, machine, grants| {
-            Some((index, Watched::find(machine, grants, id).ok()?))
-        })??;
+        let (index, watched) =
+            self.standing.view(&self.services, |index, machine, grants| {
+                Some((index, Watched::find(machine, grants, id).ok()?))
+            })??;
         let mut events = Events { text: Vec::new(), sent: self.sent };
         let Some(watched) = watched else {
             events.add(|event| (event.removed, event.end) = (true, true));
@@ -164,9 +181,13 @@ impl Watch {
         // If the disk fails, the node stops anyway.
         let events = tokio::task::spawn_blocking(read).await.ok()?.ok()?;
         // The rows of a task that was removed meanwhile must not pass for its end without a result.
-        let is_gone = || self.services.replica.view(|_, machine| machine.queue_of_task(id).is_none());
+        let is_gone =
+            || self.services.replica.view(|_, machine| machine.queue_of_task(id).is_none());
         if events.sent.has_ended && is_gone() {
-            return Some(Events { text: Vec::new(), sent: Sent { is_complete: false, ..self.sent } });
+            return Some(Events {
+                text: Vec::new(),
+                sent: Sent { is_complete: false, ..self.sent },
+            });
         }
         Some(events)
     }
@@ -182,7 +203,10 @@ impl Events {
         let start = self.text.len();
         serde_json::to_writer(&mut self.text, &event).expect("API types can be written as JSON");
         // The JSON of users can have line breaks between its tokens.
-        self.text[start..].iter_mut().filter(|it| matches!(it, b'\n' | b'\r')).for_each(|it| *it = b' ');
+        self.text[start..]
+            .iter_mut()
+            .filter(|it| matches!(it, b'\n' | b'\r'))
+            .for_each(|it| *it = b' ');
         self.text.extend(b"\n\n");
     }
 
@@ -195,7 +219,8 @@ impl Events {
         if is_finished && !self.sent.is_complete {
             return Ok(());
         }
-        let task = document(replica, watched.task, watched.has_payload && self.sent.task.is_none())?;
+        let task =
+            document(replica, watched.task, watched.has_payload && self.sent.task.is_none())?;
         let digest = Some(digest(&task));
         if std::mem::replace(&mut self.sent.task, digest) != digest || is_finished {
             self.add(|event| (event.task, event.end) = (Some(Box::new(task)), is_finished));
@@ -207,7 +232,8 @@ impl Events {
     fn read_steps(&mut self, replica: &Replica, watched: &Watched) -> Result<bool, StoreError> {
         let Watched { task, span, .. } = watched;
         // A task that starts over has dropped the records at an older position.
-        let done = Some(self.sent.position.record.wrapping_sub(span.first)).filter(|it| *it <= span.count);
+        let done =
+            Some(self.sent.position.record.wrapping_sub(span.first)).filter(|it| *it <= span.count);
         let start = done.unwrap_or(0).max(span.inherited);
         let end = span.count.min(start + RECORDS_MAX);
         let reports = task.output.map_or(0, |output| output.step_reports);
@@ -237,7 +263,11 @@ impl Events {
     }
 }
 
-fn document(replica: &Replica, mut view: TaskView, with_payload: bool) -> Result<TaskDocument, StoreError> {
+fn document(
+    replica: &Replica,
+    mut view: TaskView,
+    with_payload: bool,
+) -> Result<TaskDocument, StoreError> {
     let (id, offset) = (view.id, replica.time_offset());
     replica.read_errors(view.spilled_errors())?;
     let payload = if with_payload { replica.payloads(&[id])?.pop().flatten() } else { None };
@@ -251,7 +281,8 @@ fn document(replica: &Replica, mut view: TaskView, with_payload: bool) -> Result
 fn digest(task: &TaskDocument) -> u64 {
     let mut hasher = DefaultHasher::new();
     let report = task.report.as_ref().map(|it| (it.progress.as_ref().map(|it| it.get()), &it.log));
-    let times = [Some(task.enqueued_at), task.run_at, task.started_at].map(|at| at.map(|at| at.as_millis()));
+    let times = [Some(task.enqueued_at), task.run_at, task.started_at]
+        .map(|at| at.map(|at| at.as_millis()));
     (task.state as u8, task.attempt, task.queue.as_str(), task.priority, times).hash(&mut hasher);
     (report, &task.last_error, task.children, task.unfinished_children).hash(&mut hasher);
     hasher.finish()

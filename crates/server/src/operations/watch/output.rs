@@ -17,7 +17,11 @@ const TEXT_BYTES_MAX: usize = 64 << 10;
 
 impl Events {
     /// Returns false if more chunks follow.
-    pub(super) fn read_output(&mut self, replica: &Replica, watched: &Watched) -> Result<bool, StoreError> {
+    pub(super) fn read_output(
+        &mut self,
+        replica: &Replica,
+        watched: &Watched,
+    ) -> Result<bool, StoreError> {
         let (id, output) = (watched.task.id, watched.task.output.unwrap_or_default());
         if self.sent.position.chunk >= output.chunks {
             self.sent.block = Some(output.blocks);
@@ -70,7 +74,8 @@ fn seek(replica: &Replica, id: TaskId, kept: Range<u64>, sent: u64) -> Result<u6
     let mut end = kept.end;
     while sent > 0 && end > kept.start {
         let start = end.saturating_sub(BLOCKS_MAX).max(kept.start);
-        if let Some(row) = rows(replica, id, start..end)?.iter().rfind(|row| row.first <= sent + 1) {
+        if let Some(row) = rows(replica, id, start..end)?.iter().rfind(|row| row.first <= sent + 1)
+        {
             return Ok(row.block);
         }
         end = start;

@@ -129,7 +129,8 @@ async fn open_steps(
     };
     let read = move |disk: &Replica| disk.output(id, &[Output::STEPS_SLOT]);
     let row = read_disk(services, request, index, read).await?.pop().unwrap_or_default();
-    let valid: Vec<_> = RecordDocument::without_void(records.to_vec()).into_iter().map(|it| it.1).collect();
+    let valid: Vec<_> =
+        RecordDocument::without_void(records.to_vec()).into_iter().map(|it| it.1).collect();
     Ok(translate::open_steps(row, &task, &valid, services.replica.time_offset()))
 }
 

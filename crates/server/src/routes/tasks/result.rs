@@ -34,7 +34,9 @@ pub(in crate::routes) async fn get(
         wait.map(|_| NodeServices::reserve(&services.long_requests, &request)).transpose()?;
     // Subscribed before the task is read, so that its end is not missed.
     let subscription = match wait {
-        Some(_) => Some(services.replica.wait_for_task(id, Until::End).ok_or_else(too_many_waiters)?),
+        Some(_) => {
+            Some(services.replica.wait_for_task(id, Until::End).ok_or_else(too_many_waiters)?)
+        }
         None => None,
     };
     let deadline = request.received_at + request.timeout;

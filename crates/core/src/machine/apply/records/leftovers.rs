@@ -13,8 +13,8 @@ const DELETED_MAX: u32 = 500;
 impl Machine {
     /// Adds work for the next entries, or keeps records while a failure task reads them.
     pub(crate) fn add_leftover(&mut self, row: LeftoverRow) {
-        let is_read =
-            row.key().0 == LeftoverRow::RECORDS && self.tasks.record_readers(TaskId::new(row.task)).next().is_some();
+        let is_read = row.key().0 == LeftoverRow::RECORDS
+            && self.tasks.record_readers(TaskId::new(row.task)).next().is_some();
         let rows = if is_read { &mut self.kept_records } else { &mut self.leftovers };
         rows.insert(row.key(), row);
     }

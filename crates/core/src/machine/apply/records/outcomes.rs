@@ -85,7 +85,7 @@ impl ApplyContext<'_> {
                 task: ending.id.get(),
                 records: ending.durable.records,
                 first: ending.life.first_record,
- is_output: false,
+                is_output: false,
             });
         }
         self.note_ending(ending);

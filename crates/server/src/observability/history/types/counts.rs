@@ -18,7 +18,9 @@ pub(super) struct Counts {
 
 impl Times {
     fn between(before: &Durations, after: &Durations) -> Self {
-        let new = |(before, after): (&u64, &u64)| u32::try_from(after.saturating_sub(*before)).unwrap_or(u32::MAX);
+        let new = |(before, after): (&u64, &u64)| {
+            u32::try_from(after.saturating_sub(*before)).unwrap_or(u32::MAX)
+        };
         let mut counts: Vec<_> = before.counts.iter().zip(&after.counts).map(new).collect();
         counts.truncate(counts.iter().rposition(|count| *count > 0).map_or(0, |last| last + 1));
         Self(counts)

@@ -25,7 +25,8 @@ pub(super) struct Deploys {
 pub(super) fn versions(machine: &Machine, is_wanted: impl Fn(&str) -> bool) -> Versions {
     let mut all = Versions::new();
     for settings in machine.workers(None).map(|worker| worker.settings) {
-        let label = settings.labels.get(VERSION).or_else(|| settings.labels.get(Declaration::LABEL));
+        let label =
+            settings.labels.get(VERSION).or_else(|| settings.labels.get(Declaration::LABEL));
         let Some(version) = label else { continue };
         for queue in settings.queues.iter().filter(|queue| is_wanted(queue)) {
             if all.get(queue).is_none_or(|it| it.len() < KEPT_MAX && !it.contains(version)) {
@@ -38,7 +39,9 @@ pub(super) fn versions(machine: &Machine, is_wanted: impl Fn(&str) -> bool) -> V
 
 impl Deploys {
     pub(super) fn update(&mut self, at_ms: u64, versions: BTreeSet<String>) {
-        if let Some(new) = versions.difference(&self.versions).next().filter(|_| !self.versions.is_empty()) {
+        if let Some(new) =
+            versions.difference(&self.versions).next().filter(|_| !self.versions.is_empty())
+        {
             self.marks.drain(..self.marks.len().saturating_sub(KEPT_MAX - 1));
             self.marks.push_back((at_ms, new.clone()));
         }

@@ -58,7 +58,8 @@ impl Types {
         let (views, versions) = replica.view(|_, machine| {
             let views = machine.types();
             let known = self.series.keys().map(|key| key.0.as_str());
-            let queues: BTreeSet<_> = known.chain(views.iter().map(|it| it.queue.as_str())).collect();
+            let queues: BTreeSet<_> =
+                known.chain(views.iter().map(|it| it.queue.as_str())).collect();
             let versions = deploys::versions(machine, |queue| queues.contains(queue));
             (views, versions)
         });
@@ -76,7 +77,9 @@ impl Types {
         let nothing = TypeTotals::default();
         for (key, after) in totals.iter().filter(|_| elapsed_ms.is_some()) {
             let before = match &previous {
-                Some(all) => all.get(key).filter(|it| it.began_at == after.began_at).unwrap_or(&nothing),
+                Some(all) => {
+                    all.get(key).filter(|it| it.began_at == after.began_at).unwrap_or(&nothing)
+                }
                 // A node that starts applies entries again that it has counted before.
                 None if after.began_at.as_millis() < since_ms => continue,
                 None => &nothing,
@@ -136,10 +139,12 @@ impl Types {
                 continue;
             }
             let mut it = TypeFigures::new(QueueName::from_stored(queue.as_str()));
-            (it.other, it.task_type) = (task_type.is_none(), task_type.clone().filter(|it| !it.is_empty()));
+            (it.other, it.task_type) =
+                (task_type.is_none(), task_type.clone().filter(|it| !it.is_empty()));
             (it.succeeded, it.failed, it.dead) = (sum.succeeded, sum.failed, sum.dead);
             it.per_second = sum.attempts() as f64 * 1_000.0 / list.measured_ms.max(1_000) as f64;
-            [it.wait, it.run] = [sum.waits, sum.runs].map(|times| times.quantiles().map(Quantiles::new));
+            [it.wait, it.run] =
+                [sum.waits, sum.runs].map(|times| times.quantiles().map(Quantiles::new));
             [it.slower, it.failing] = series.trends();
             list.types.push(it);
         }
@@ -151,7 +156,13 @@ impl Types {
         list
     }
 
-    pub(crate) fn history(&self, node: NodeId, key: &Key, period: Period, offset: TimeOffset) -> TypeHistory {
+    pub(crate) fn history(
+        &self,
+        node: NodeId,
+        key: &Key,
+        period: Period,
+        offset: TimeOffset,
+    ) -> TypeHistory {
         let (at, last) = (position(period), self.step(period));
         let first = (last + 1).saturating_sub(period.points() as u64);
         let first_ms = first * step_ms(period);

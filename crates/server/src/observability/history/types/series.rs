@@ -107,7 +107,8 @@ impl TypeSeries {
         let earlier = enough(others.iter().copied(), points.len() / 4);
         let trend = |figure: fn(&[&Point]) -> Option<u32>, rise_min| {
             let (earlier, latest) = (figure(&earlier)?, figure(&latest)?);
-            (latest / 2 >= earlier && latest - earlier >= rise_min).then(|| Trend::new(earlier, latest))
+            (latest / 2 >= earlier && latest - earlier >= rise_min)
+                .then(|| Trend::new(earlier, latest))
         };
         [trend(median_run, SLOWER_MS_MIN), trend(failed_percent, FAILING_POINTS_MIN)]
     }

@@ -26,7 +26,8 @@ impl Node {
         let new = TypeTotals { began_at: self.now, ..TypeTotals::default() };
         let totals = self.totals.entry(name.into()).or_insert(new);
         (totals.succeeded, totals.failed) = (totals.succeeded + succeeded, totals.failed + failed);
-        totals.runs.counts[Durations::BOUNDS_MS.partition_point(|it| *it < millis)] += succeeded + failed;
+        totals.runs.counts[Durations::BOUNDS_MS.partition_point(|it| *it < millis)] +=
+            succeeded + failed;
     }
 
     fn measure_after(&mut self, seconds: u64) {
@@ -61,7 +62,10 @@ fn the_figures_of_random_times_are_close_to_the_true_ones() {
             let figures = &node.types.list(period).types[0];
             let run = figures.run.expect("there are times");
             for (estimate, time) in [(run.p50_ms, times[99]), (run.p95_ms, times[189])] {
-                assert!(u64::from(estimate).abs_diff(time) <= time / 3 + 1, "{seed}: {estimate} for {time}");
+                assert!(
+                    u64::from(estimate).abs_diff(time) <= time / 3 + 1,
+                    "{seed}: {estimate} for {time}"
+                );
             }
             let in_points: u32 = node.history("a", period).succeeded.iter().flatten().sum();
             assert_eq!((figures.succeeded, in_points), (200, 200));
@@ -82,10 +86,14 @@ fn types_that_have_changed_come_first_and_their_deploy_is_marked() {
     }
     let list = node.types.list(Period::Hour).types;
     let trends: Vec<_> = list.iter().map(|it| (it.failing, it.slower)).collect();
-    assert_eq!(trends, [(Some(Trend::new(0, 50)), None), (None, Some(Trend::new(35, 700))), (None, None)]);
+    assert_eq!(
+        trends,
+        [(Some(Trend::new(0, 50)), None), (None, Some(Trend::new(35, 700))), (None, None)]
+    );
     assert_eq!(list[2].per_second, 15.0);
     let deploys = node.history("slower", Period::Day).deploys;
-    let deploys: Vec<_> = deploys.iter().map(|it| (it.at.as_millis() - START_MS, it.version.as_str())).collect();
+    let deploys: Vec<_> =
+        deploys.iter().map(|it| (it.at.as_millis() - START_MS, it.version.as_str())).collect();
     assert_eq!(deploys, [(160_000, "b")]);
 }
 
@@ -101,7 +109,10 @@ fn a_restart_keeps_the_history_and_counts_nothing_twice() {
     node.measure_after(10);
     node.run("a", 5, 1, 0);
     node.measure_after(10);
-    assert_eq!(node.history("a", Period::Hour).succeeded[355..], [Some(7), None, None, Some(0), Some(1)]);
+    assert_eq!(
+        node.history("a", Period::Hour).succeeded[355..],
+        [Some(7), None, None, Some(0), Some(1)]
+    );
 }
 
 #[test]
