@@ -14,10 +14,10 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 import httpx
-from memory import BATCH, QUEUE, Node
 
 from cluster import Cluster, binary
 from ferry_queue import Context, Ferry
+from memory import BATCH, QUEUE, Node
 
 WATCHERS = 5_000
 ROUNDS = 5
@@ -72,7 +72,10 @@ def watchers() -> None:
         before = memory_bytes(cluster)
         with watching(cluster, tasks):
             print(f"{(memory_bytes(cluster) - before) / WATCHERS / 1000:.1f} KB per watcher")
-        for scenario in ("enqueue", "--concurrency=64"), ("drain", "--concurrency=8", "--batch=100"):
+        for scenario in (
+            ("enqueue", "--concurrency=64"),
+            ("drain", "--concurrency=8", "--batch=100"),
+        ):
             ratios = []
             for number in range(ROUNDS):
                 rates = {}

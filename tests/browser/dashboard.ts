@@ -24,7 +24,7 @@ async function prepare(): Promise<string[]> {
   const [failed, succeeded, reporting] = leased;
   await api("POST", `/v1/leases/${failed.lease.id}/nack`, { error: HOSTILE });
   await api("POST", `/v1/leases/${succeeded.lease.id}/ack`, { result: HOSTILE });
-  const report = { progress: { done: HOSTILE }, log: [HOSTILE] };
+  const report = { progress: { done: HOSTILE }, log: [HOSTILE], output: [HOSTILE], output_offset: 0, steps: [{ name: `${HOSTILE}2`, error: HOSTILE }] };
   await api("POST", `/v1/leases/${reporting.lease.id}/extend`, { report });
   const value = { signals: [HOSTILE], ms: 60_000, type: HOSTILE, message: HOSTILE };
   const records = ["result", "failure", "sleep", "wait"].map((kind, occurrence) => ({ kind, name: HOSTILE, occurrence, value }));
@@ -44,6 +44,7 @@ async function prepare(): Promise<string[]> {
     `/tasks/${failed.id}`, `/tasks/${succeeded.id}`, `/tasks/${reporting.id}`, "/failures", "/workers",
     "/workers/resize-1", "/schedules", "/workflows", `/workflows/${workflow.id}`, "/limits", "/cluster",
     "/start", "/login", "/tasks/t999999", "/schedules/nightly", "/limits/thumbnails", "/?step=1m",
+    "/types?period=30d", `/types/images?type=${encodeURIComponent(HOSTILE)}`, `/tasks/${reporting.id}/step?number=0`,
     `/tasks?text=${encodeURIComponent(HOSTILE)}`, `/tasks?text=older:${encodeURIComponent(HOSTILE)}`,
   ];
 }

@@ -150,7 +150,7 @@ assert.equal((await api("GET", `/v1/tasks/${workflow.tasks[0].id}`)).state, "rea
 // Charts show an hour or a day, and the time under the pointer. Their plots are level, and clear of the labels.
 await open("/queues/shop");
 await page.getByRole("link", { name: "Last day" }).click();
-await page.waitForURL("**?step=1m");
+await page.waitForURL("**?period=1d");
 assert.equal(Number(await page.locator(".chart").first().getAttribute("data-length")) % 60_000, 0);
 const [left, right, scale] = await Promise.all([[".plot", 0] as const, [".plot", 1] as const, [".scale", 0] as const].map(([name, index]) => page.locator(name).nth(index).boundingBox()));
 assert(left && right && scale && left.y === right.y && scale.x + scale.width <= left.x);

@@ -88,7 +88,7 @@ class Generator:
         }
         if "new_delay_ms" in query:
             query.setdefault("old_delay_ms", self.value({}, "?old_delay_ms"))
-        if query.keys() & {"after", "unique_for_ms"}:
+        if query.keys() & {"after", "unique_for_ms"} and route.startswith("POST"):
             query.setdefault("age_ms", self.value({}, "?age_ms"))
         path = route.split()[1].format(**parts) + "?" * bool(query) + urlencode(query)
         request = Request(route, path)

@@ -39,6 +39,15 @@ def without(names, records):
     return [{name: it[name] for name in it.keys() - names} for it in records or []]
 
 
+def until_task(stream):
+    """Returns the events of a watched task up to its document."""
+    lines = [stream.readline()]
+    while lines[-1] and not lines[-1].startswith(b'data: {"task"'):
+        lines.append(stream.readline())
+    stream.close()
+    return b"".join(lines).decode()
+
+
 class Subject(Cluster):
     def __init__(self, clock, scratch, nodes=1, shift=None, **settings):
         self.clock, self.scratch = clock, scratch
@@ -66,8 +75,9 @@ class Subject(Cluster):
         data = None if body is None else json.dumps(body).encode()
         self.connection.request(method, path, data, headers)
         response = self.connection.getresponse()
-        text = response.read().decode()
-        if response.status >= 400:
+        is_stream = response.getheader("Content-Type") == "text/event-stream"
+        text = until_task(response) if is_stream else response.read().decode()
+        if response.status >= 400 or is_stream:
             # A node closes the connection if it has not read the body.
             self.connection.close()
         is_json = text and "json" in response.getheader("Content-Type", "")

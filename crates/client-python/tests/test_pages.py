@@ -12,7 +12,7 @@ import pytest
 from workers import worker
 
 PAGES = Path(__file__).parent.parent / "docs"
-GUIDE = "../../../docs/guides/durable-steps.md"
+GUIDES = [f"../../../docs/guides/{it}.md" for it in ("durable-steps", "watch")]
 
 
 def write_examples(page: str, folder: Path) -> None:
@@ -24,7 +24,7 @@ def write_examples(page: str, folder: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    "page", ["../README.md", "app.md", "many-jobs.md", "workflows.md", "durable-steps.md", GUIDE]
+    "page", ["../README.md", "app.md", "many-jobs.md", "workflows.md", "durable-steps.md", *GUIDES]
 )
 def test_examples_with_a_worker(ferry_node, tmp_path, page):
     write_examples(page, tmp_path)

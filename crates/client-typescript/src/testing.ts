@@ -133,7 +133,8 @@ export class Capture {
       case "GET tasks result":
       case "GET tasks watch":
         if (task === undefined) throw new RequestRejected({ status: 404, code: "task_not_found" });
-        if ((waitMs || isStream) && task.state === "ready") throw new Error(`job ${id} has not run: call run() of the capture first`);
+        if ((waitMs || isStream) && task.state === "ready")
+          throw new Error(`job ${id} has not run: call run() of the capture first`);
         if ((waitMs || isStream) && task.state === "scheduled")
           throw new Error(`job ${id} waits: send its signal, and call run() of the capture again`);
         return isStream ? this.#linesOf(task, Number.parseInt(path.split("=")[1] ?? "0", 10)) : task;
@@ -183,7 +184,12 @@ export class Capture {
   /** Returns the stream of a job that has run: its output and its end. */
   #linesOf(task: LeasedTask, after: number): string[] {
     const { token } = task.lease;
-    const chunks = (this.#outputs.get(task.id) ?? []).map((value, at) => ({ number: at + 1, attempt: 1, token, value }));
+    const chunks = (this.#outputs.get(task.id) ?? []).map((value, at) => ({
+      number: at + 1,
+      attempt: 1,
+      token,
+      value,
+    }));
     const linesOf = (id: number, event: Api["WatchEvent"]): string[] => [`id:${id}`, `data:${encode(event, Infinity)}`];
     return [
       ...chunks.slice(after).flatMap((chunk) => linesOf(chunk.number, { chunk })),

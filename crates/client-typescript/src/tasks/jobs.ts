@@ -6,8 +6,8 @@ import type { Api } from "../transport/openapi.js";
 import { type Method, pathOf } from "../transport/request.js";
 import type { Application } from "./application.js";
 import { Job } from "./job.js";
-import { type JobStatus, statusOf } from "./status.js";
 import { checkNames } from "./options.js";
+import { type JobStatus, statusOf } from "./status.js";
 
 /** A job must match all fields. */
 export interface JobFilter {

@@ -116,7 +116,9 @@ export class Wait {
 
 /** @internal Returns a task with its result. */
 export function documentOf(sender: Sender, id: string, more?: Partial<Request>): Promise<TaskDocument> {
-  return aboutJob(id, () => sender.send({ method: "GET", path: pathOf("tasks", id, "result"), expects: "state", ...more }));
+  return aboutJob(id, () =>
+    sender.send({ method: "GET", path: pathOf("tasks", id, "result"), expects: "state", ...more }),
+  );
 }
 
 /** @internal Throws `JobNotFound` if a request finds no job with this id. */
@@ -125,7 +127,8 @@ export async function aboutJob<T>(id: string, send: () => Promise<T>): Promise<T
     // The id often comes from a URL of the application.
     if (/^[\w-]{1,100}$/.test(id)) return await send();
   } catch (error) {
-    if (!hasCode(error, "task_not_found", "invalid_argument") || (error as RequestRejected).problem.field === "after") throw error;
+    if (!hasCode(error, "task_not_found", "invalid_argument") || (error as RequestRejected).problem.field === "after")
+      throw error;
   }
   const detail = `there is no job ${JSON.stringify(id)}; a finished job is deleted after its resultRetention`;
   throw new JobNotFound({ status: 404, code: "task_not_found", detail });

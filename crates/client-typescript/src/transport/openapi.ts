@@ -56,6 +56,17 @@ export interface Api {
         /** @description The value of the record: any JSON value of up to 1 MiB. */
         value?: unknown;
     };
+    /** @description A chunk of a task's output. */
+    Chunk: {
+        /** @description The number of the attempt that has emitted it. */
+        attempt: number;
+        /** @description Counts from 1, across all attempts. */
+        number: number;
+        /** @description The token of that lease. Unlike `attempt`, it changes whenever a worker starts the task. */
+        token: number;
+        /** @description Any JSON value. */
+        value: unknown;
+    };
     /** @description The body of `PUT /v1/applications/{application}`. */
     Declaration: {
         /** @description Also overwrites the values that an operator has changed, and does not wait for a rollback. Default: `false`. */
@@ -224,6 +235,13 @@ export interface Api {
         /** @description The name of the schedule. It may have been deleted or replaced since. */
         schedule: Api["ScheduleName"];
     };
+    /** @description Chunks that were dropped, because of a limit or a full disk. */
+    Gap: {
+        /** @description The number of the first one. */
+        first: number;
+        /** @description The number of the last one. */
+        last: number;
+    };
     /** @description A task and its dependencies. */
     GraphTask: {
         /** @description The attempt count of the task. */
@@ -389,6 +407,17 @@ export interface Api {
         stay?: boolean | null;
         /** @description From this attempt on, the task goes behind the others of its priority. A key with one lease at a time keeps its order. By default, the task keeps its place. */
         yield_after?: number | null;
+    };
+    /** @description A run of a durable step that has no record yet. */
+    OpenStep: {
+        /** @description Set if it has failed. Only the first 512 bytes are kept. */
+        error?: string | null;
+        /** @description The name of the step. */
+        name: string;
+        /** @description The number of earlier steps with this name. */
+        occurrence?: number | null;
+        /** @description The time for which it has run, in milliseconds. Default: `0`. */
+        running_ms?: number | null;
     };
     /**
      * @description The rule for a firing while the schedule's latest task is unfinished.
@@ -624,6 +653,8 @@ export interface Api {
          * @description The time of the cluster's last change. Later records are not older than this.
          */
         now: string;
+        /** @description The runs that a worker has reported, and that have no record: they are running, have failed or were interrupted. Only `GET /v1/tasks/{task}/records` returns them. */
+        open_steps?: Api["StepDocument"][];
         /** @description The records, oldest first. */
         records: Api["RecordDocument"][];
     };
@@ -641,12 +672,18 @@ export interface Api {
         /** @description Makes this the wait of a durable step, which also ends when the task has reached a total. With a total, no delay means ten years. Excludes `lost` and `late`, and needs format level 3. */
         wake?: Api["Wake"] | null;
     };
-    /** @description The progress and the log of an attempt. Each report replaces the previous one of the task. */
+    /** @description The progress, log and output of an attempt. Each report replaces the progress and the log of the task, unless it has only `output` or `steps`. Below format level 4, these two are dropped. */
     Report: {
         /** @description The last lines of the log. Only the newest 100 lines and 8 KiB are kept. */
         log?: string[] | null;
+        /** @description Chunks to append to the output: JSON values of up to 64 KiB each. Only a live lease appends. */
+        output?: unknown[] | null;
+        /** @description The number of chunks that this lease has emitted before these. The cluster skips those that it has, so a report can be repeated. If some are missing, readers see a gap. Needed with `output`. */
+        output_offset?: number | null;
         /** @description The progress: any JSON value of up to 1 KiB. */
         progress?: unknown;
+        /** @description The runs of durable steps that are in progress or have failed. They replace those of earlier reports. Only the first 16 are kept. */
+        steps?: Api["OpenStep"][] | null;
     };
     /** @description The last report of a task's worker. */
     ReportDocument: {
@@ -841,6 +878,37 @@ export interface Api {
         /** @description Completed by a worker, and still kept. Default: `0`. */
         succeeded: number;
     };
+    /** @description The state of a durable step. */
+    StepDocument: {
+        /**
+         * Format: date-time
+         * @description The time at which the cluster has learned this.
+         */
+        at: string;
+        /** @description The time for which it had run then, in milliseconds. */
+        duration_ms?: number;
+        /** @description The error of a step that has failed. */
+        error?: string;
+        /** @description The name of the step. */
+        name: string;
+        /** @description The number of earlier steps with this name; left out if it is 0. */
+        occurrence?: number;
+        /** @description Its state. */
+        state: Api["StepState"];
+        /** @description For a step without a record: the number of attempts since the task has last recorded one. */
+        tries?: number;
+    };
+    /**
+     * @description The states of a durable step.
+     *
+     *     - `running`: Its function is running. Workers report this after about a second.
+     *     - `waiting`: A sleep, a wait for a signal, or a call of children has begun.
+     *     - `succeeded`: A run has returned, or a wait for a signal has ended.
+     *     - `failed`: A run, or one of its tries, has failed.
+     *     - `interrupted`: It was running when its lease ended.
+     * @enum {string}
+     */
+    StepState: "running" | "waiting" | "succeeded" | "failed" | "interrupted";
     /** @description The id of a submitted task, and its name within the workflow. */
     SubmittedTask: {
         /** @description The id of the task, as in `/v1/tasks/{task}`. */
@@ -884,6 +952,8 @@ export interface Api {
     TaskDocument: {
         /** @description The number of attempts since the task was enqueued or an operator last retried it. Released leases do not count. */
         attempt: number;
+        /** @description The number of children that it has started, including those that ran again; left out if it is 0. */
+        children?: number;
         /** @description The tasks that this one depends on, including finished ones. */
         depends_on?: Api["TaskId"][];
         /** @description The number of its attempts before it came to this dead-letter queue. */
@@ -926,6 +996,8 @@ export interface Api {
         labels?: Api["Labels"];
         /** @description True if the task is leased, and dead if this attempt fails. */
         last_attempt?: boolean;
+        /** @description The number of the last chunk of its output; left out without one. */
+        last_chunk?: number;
         /** @description The error of the last failed attempt: the message of a nack, or the reason why its lease ended. */
         last_error?: string;
         /** @description The current lease. A cancelled task keeps it until its worker has been notified or the lease has expired. */
@@ -992,6 +1064,8 @@ export interface Api {
         ttl_ms?: number;
         /** @description The type that the producer gave the task. */
         type?: string;
+        /** @description The number of those that have not ended; left out if it is 0. */
+        unfinished_children?: number;
         /** @description The key that prevents the task from being enqueued twice. */
         unique?: Api["Unique"];
         /** @description The event at which the task gives up its unique key earlier. */
@@ -1098,6 +1172,21 @@ export interface Api {
         outcomes?: number | null;
         /** @description The number of signals, including those that the task has already. */
         signals?: number | null;
+    };
+    /** @description An event of `GET /v1/tasks/{task}/watch`. It has one of `task`, `step`, `chunk`, `gap` and `removed`. Skip events without any of them. */
+    WatchEvent: {
+        /** @description The next chunk of its output. */
+        chunk?: Api["Chunk"];
+        /** @description True in the last event. If a stream ends without it, continue on any node. */
+        end?: boolean;
+        /** @description The next chunks are lost. */
+        gap?: Api["Gap"];
+        /** @description True if the task was removed before its end could be sent. */
+        removed?: boolean;
+        /** @description A durable step has begun or ended. */
+        step?: Api["StepDocument"];
+        /** @description The task at the start of the stream, and after changes of its state, report or children. Changes in quick succession can share an event. Only the first one of a stream has the payload. */
+        task?: Api["TaskDocument"];
     };
     /** @description A worker with its session and load. If it is not registered, only `worker`, `queues`, `draining`, `load`, `oldest_lease_at` and `leases` have a meaning. */
     WorkerDocument: {

@@ -148,7 +148,11 @@ export class Live {
 
   #describe(run: Run): Run & { running_ms: number } {
     const now = performance.now();
-    return { name: run.name, occurrence: run.occurrence, running_ms: Math.floor(now - (this.#running.get(run) ?? now)) };
+    return {
+      name: run.name,
+      occurrence: run.occurrence,
+      running_ms: Math.floor(now - (this.#running.get(run) ?? now)),
+    };
   }
 
   #lose(reason: string): void {

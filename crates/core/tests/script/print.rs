@@ -245,12 +245,9 @@ fn rows(changes: &[Change]) -> Vec<String> {
             }
             Change::PutPayload(id, _) => add("payload t", id.get(), String::new()),
             Change::PutResult(id, _) => add("result t", id.get(), String::new()),
-            Change::PutRecords(_)
-            | Change::DeleteRecords(..)
-            | Change::PutOutput(..)
-            | Change::DeleteOutput(..)
-            | Change::PutLeftover(_)
-            | Change::DeleteLeftover(_) => unreachable!("scripts have no records"),
+            Change::PutRecords(_) | Change::DeleteRecords(..) => unreachable!("no script has any"),
+            Change::PutOutput(..) | Change::DeleteOutput(..) => unreachable!("no script has any"),
+            Change::PutLeftover(_) | Change::DeleteLeftover(_) => unreachable!("no script has any"),
             Change::PutReport(row) => add("report t", row.task, String::new()),
             Change::DeleteReport(id) => add("-report t", id.get(), String::new()),
             Change::PutIdempotency(row) => add("cached reply ", row.id, String::new()),

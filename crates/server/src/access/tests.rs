@@ -112,7 +112,8 @@ impl Node {
         let request = request.body(body).expect("the request is well-formed");
         let Ok(response) = self.router.clone().call(request).await;
         let status = response.status().as_u16();
-        let is_stream = [routes::FOLLOW_EVENTS, routes::ASSIGNMENTS].contains(&route);
+        let is_stream =
+            [routes::FOLLOW_EVENTS, routes::ASSIGNMENTS, routes::WATCH_TASK].contains(&route);
         if is_stream && status == 200 {
             return (status, Value::Null);
         }

@@ -35,7 +35,8 @@ impl Example<'_> {
             | "TableShares" | "NumberedKeys" | "FirstStart" | "UnquotedKeys" | "WorkerOwners"
             | "TimeOffset" | "BackupTime" | "UnregisteredDrain" | "DeadLetters"
             | "WorkerReplies" | "SplitRequests" | "PastLeases" | "RealAges" | "CrowdedLocks" => {}
-            "FreeFailureTasks" | "DeletedBuckets" | "DurableReturns" | "RoomWaits" => {}
+            "FreeFailureTasks" | "DeletedBuckets" | "DurableReturns" | "RoomWaits"
+            | "DurableFilters" => {}
             "Spilling" => {
                 let nack = json!({"error": "no route to the host ".repeat(20), "dead": true});
                 self.attempt("nack", nack).await;
@@ -113,6 +114,10 @@ impl Example<'_> {
             "LeasesAhead" => {
                 client.enqueue(name, json!({"payload": 1, "time_limit_ms": HOUR_MS})).await;
                 self.post("queues/*/dequeue", json!({"ahead": true, "lease_ms": HOUR_MS})).await;
+            }
+            "Output" => {
+                let report = json!({"output": ["a"], "output_offset": 0, "steps": [{"name": "b"}]});
+                self.attempt("extend", json!({"report": report})).await;
             }
             "StoredRequests" => {
                 let body = json!({"payload": 1, "unique": {"key": "k", "until": HOUR_MS}});

@@ -11,6 +11,7 @@ async fn every_documented_route_exists() {
         let path = path.replace("{queue}", "q").replace("{task}", "t1").replace("{lease}", "l1.1");
         // With an invalid index, the route returns an error and not an endless stream.
         let path = path.replace("{id}", "99").replace("/v1/events", "/v1/events?after_index=x");
+        let path = path.replace("/watch", "/watch?after=x");
         for method in operations.as_object().expect("a path has methods").keys() {
             let answer = client.request(&method.to_uppercase(), &path).send().await;
             let exists = answer.code() != "not_found" && answer.status != 405;

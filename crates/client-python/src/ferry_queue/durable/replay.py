@@ -48,9 +48,7 @@ class Replay:
     _starter: object = None
     # Set when the function has ended.
     finisher: Caller | None = None
-    is_trial = False
-    # True once the pass has come to the last recorded step, or has called the function of a run.
-    has_caught_up = False
+    is_trial = has_run = False
     # The rank of the last record that was added, and the highest that was handed over.
     _ranks = _handed = 0
     # The rank of the last ending, if it had a recorded place.
@@ -96,8 +94,7 @@ class Replay:
         """Returns True while the function passes over the steps of earlier passes."""
         with self.lock:
             last = next(reversed(self.history.first), None)
-            self.has_caught_up |= last is None or last in self.identities.claimed
-            return not self.has_caught_up
+            return not (self.has_run or last is None or last in self.identities.claimed)
 
     async def start(self, blocks: bool) -> None:
         """Reads the records of earlier passes."""

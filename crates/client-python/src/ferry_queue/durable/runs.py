@@ -64,7 +64,7 @@ async def run(replay: Replay, step: Step, work: Work) -> Any:
         await replay.admit(step)
         tries, began, step.has_run = tries + 1, time.monotonic(), True
         replay.count_effects(1)
-        replay.has_caught_up, failure_text = True, None
+        replay.has_run, failure_text = True, None
         replay.attempt.report.note_step(step.id.name, step.id.occurrence, True)
         try:
             result, error = await invoke(replay, step, work, began)

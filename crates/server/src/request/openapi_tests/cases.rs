@@ -43,6 +43,13 @@ pub(super) fn cases() -> Vec<Case> {
         case("AckRequest", "{FIELDS}", "", "", ack),
         case("NackRequest", "{FIELDS}", "", "", nack),
         case("Report", r#"{"report": {FIELDS}}"#, "", "report.", extend),
+        case(
+            "OpenStep",
+            r#"{"report": {"steps": [{FIELDS}]}}"#,
+            r#""name": "a""#,
+            "report.steps[0].",
+            extend,
+        ),
         case("ExtendRequest", "{FIELDS}", "", "", extend),
         case("ChangeTaskRequest", "{FIELDS}", "", "", change_task),
         case("ReleaseRequest", "{FIELDS}", "", "", release),
