@@ -254,6 +254,7 @@ fn media_types(path: &str) -> &'static [&'static str] {
     match path.strip_prefix("/v1/workers/") {
         Some(rest) if rest.ends_with("/assignments") => &[JSON_LINES, EVENT_STREAM],
         _ if path == routes::FOLLOW_EVENTS.path => &[EVENT_STREAM],
+        _ if routes::WATCH_TASK.parameter_in(path).is_some() => &[EVENT_STREAM],
         _ if path == routes::GET_BACKUP.path => &[BYTES, JSON],
         _ => &[JSON],
     }

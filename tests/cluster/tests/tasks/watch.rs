@@ -18,7 +18,7 @@ async fn emit(client: &Client, lease: &str, offset: usize, output: Value) {
 
 /// Returns the ids and the data of a stream that ends.
 async fn events(client: &Client, path: &str) -> Vec<(String, Value)> {
-    let answer = client.get(path).await;
+    let answer = client.request("GET", path).header("accept", "text/event-stream").send().await;
     assert_eq!(answer.status, 200, "{}", answer.text);
     parse(&answer.text)
 }
@@ -122,7 +122,11 @@ async fn a_hundred_readers_get_exactly_the_confirmed_chunks_while_leaders_are_ki
     let mut readers = JoinSet::new();
     for reader in 0..100 {
         let urls = urls.iter().cycle().skip(reader).take(urls.len());
-        let mut watch = ferry_client::Client::new(urls).expect("the URLs are valid").watch(id);
+        let mut watch = ferry_client::Client::builder()
+            .servers(urls)
+            .build()
+            .expect("the URLs are valid")
+            .watch(id);
         readers.spawn(async move {
             let mut values = Vec::new();
             while let Some(event) = watch.next().await.expect("a node continues") {
@@ -182,7 +186,7 @@ async fn a_step_without_a_record_is_running_interrupted_or_failed() {
     assert_eq!([&step["state"], &step["error"]], ["failed", "Declined: no funds"]);
     assert_eq!(step["tries"], 2);
     assert_eq!(all(&events(&client, WATCH).await, "/step"), json!([step]));
-    let shown = ferry(client.base(), &["tasks", "show", "t1"], "").ok().stdout;
+    let shown = ferry(client.base(), &["tasks", "steps", "t1"], "").ok().stdout;
     assert!(shown.contains("charge") && shown.contains("no funds"), "{shown}");
 
     client.post("/v1/tasks/t1/retry", json!({})).await.expect(200);
