@@ -74,9 +74,9 @@ await page.getByText("long end").waitFor();
 
 await open("/");
 await link("orders");
-await link("scheduled");
+await page.locator(".figures li", { hasText: "scheduled" }).getByRole("link").click();
 await link(`order ${order.id}`);
-assert.match(await page.locator("#children tr", { hasText: "label" }).innerText(), /retrying.*print.*failed.*no paper/s);
+assert.match(await page.locator("#children tr", { hasText: label.id }).innerText(), /retrying.*print.*failed.*no paper/s);
 
 await api("POST", `/v1/tasks/${label.id}/run-now`, {});
 await settle((await take("orders"))[0], "nack", { dead: true, report: { steps: [{ name: "print", error: "no paper" }] } });
