@@ -80,14 +80,20 @@ export class Connection {
     return new Promise((resolve, reject) => {
       const { method, signal } = message;
       const headers = { ...message.headers, "user-agent": USER_AGENT };
-      const options = { ...this.#options, method, headers, signal, path: this.#prefix + message.path };
+      const options = { ...this.#options, method, headers, path: this.#prefix + message.path };
       const request = (this.#isSecure ? https : http).request(options);
       let isConnected = false;
       let waitMs = message.waitMs;
       const fail = (error: NodeJS.ErrnoException, Failure = AttemptFailed): void => {
-        clearTimeout(timer);
+        end();
         request.destroy();
         reject(new Failure(describe(error), isConnected));
+      };
+      // With its own option `signal`, Node.js ends the process if a complete response has not been read yet.
+      const abort = (): void => fail(new Error("aborted"));
+      const end = (): void => {
+        clearTimeout(timer);
+        signal?.removeEventListener("abort", abort);
       };
       const onSilence = (): void => {
         if (isConnected && waitMs) timer = setTimeout(onSilence, waitMs);
@@ -131,7 +137,7 @@ export class Connection {
         });
         response.on("error", fail);
         response.on("end", () => {
-          clearTimeout(timer);
+          end();
           resolve({
             status,
             node: response.headers["ferry-node"]?.toString(),
@@ -144,6 +150,8 @@ export class Connection {
           });
         });
       });
+      if (signal?.aborted) return abort();
+      signal?.addEventListener("abort", abort);
       onStart?.(fail);
       request.end(message.body);
     });
