@@ -16,14 +16,14 @@ from typing import Any
 import httpx
 
 from cluster import Cluster, binary
-from ferry_queue import Context, Ferry
+from ferry_queue import App, Context
 from memory import BATCH, QUEUE, Node
 
 WATCHERS = 5_000
 ROUNDS = 5
 TYPES = 1_000_000
 CHUNKS = 1_000
-app = Ferry()
+app = App()
 
 
 @app.task(name="stream")
@@ -89,7 +89,7 @@ def watchers() -> None:
 
 def latency() -> None:
     def delays(url: str, job: str) -> list[float]:
-        updates = Ferry(url).job(job).watch()
+        updates = App(servers=url).job(job).watch()
         return [time.time() - it.chunk.value[0] for it in updates if it.chunk]
 
     with Cluster() as cluster, ThreadPoolExecutor() as pool:

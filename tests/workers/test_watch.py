@@ -1,9 +1,16 @@
 """Output, open steps and `watch` in each language."""
 
+import asyncio
+import contextlib
+import os
+import time
+from signal import SIGKILL
+
 import pytest
 
 from cluster import Cluster, wait_until
 from conftest import only_pull
+from ferry_queue import App
 from test_durable import GO, call, follow, result, run, signal, until_waiting
 
 pytestmark = [pytest.mark.usefixtures("typed_tasks"), only_pull]
@@ -60,11 +67,47 @@ def test_a_flood_loses_only_old_chunks_and_the_job_goes_on(queue):
     assert chunks[-1]["value"] == "last"
 
 
+@pytest.mark.parametrize("language", ["python"])
+def test_a_timeout_does_not_end_the_updates_in_asyncio(queue):
+    async def chunks(updates):
+        values, timeouts = [], 0
+        with contextlib.suppress(StopAsyncIteration):
+            while True:
+                try:
+                    update = await asyncio.wait_for(anext(updates), 0.2 * (1 + timeouts))
+                    values += [update.chunk.value] if update.chunk else []
+                except asyncio.TimeoutError:
+                    timeouts += 1
+                    if values:
+                        queue.gate.touch()
+        return values
+
+    queue.start_worker()
+    task = follow(queue, {"emit": [1]}, run("a", "wait", queue.gate), {"emit": [2]})
+    assert asyncio.run(chunks(App(servers=queue.cluster.servers).job(task).awatch())) == [1, 2]
+
+
 class TestWithKills:
     @pytest.fixture
     def cluster(self):
         with Cluster() as cluster:
             yield cluster
+
+    def test_output_before_a_release_outlasts_an_outage(self, queue):
+        queue.start_worker()
+        steps = {"order": {"do": "wait", "text": str(queue.gate)}}, {"emit": ["last"]}
+        task = follow(queue, *steps, {"order": {"do": "snooze", "text": ""}}, lease_ms=600_000)
+        queue.until(task, "leased")
+        queue.until_reported("before", task)
+        pids = [queue.cluster.pid(node) for node in (1, 2, 3)]
+        for pid in pids:
+            os.kill(pid, SIGKILL)
+        queue.gate.touch()
+        # The outage must be longer than one try of a request.
+        time.sleep(12)
+        for node in (1, 2, 3):
+            queue.cluster.start(node, waits=node > 1)
+        assert queue.until(task, "scheduled")["last_chunk"] == 1
 
     def test_a_watcher_goes_on_at_another_node(self, queue):
         queue.start_worker()

@@ -14,8 +14,8 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 const ACTION: &str = "ferry-action";
-/// Enough for the largest result and a report.
-const BODY_BYTES_MAX: usize = PAYLOAD_BYTES_MAX + (64 << 10);
+/// Enough for the largest result, and a report with as much output.
+const BODY_BYTES_MAX: usize = 2 * PAYLOAD_BYTES_MAX + (128 << 10);
 /// Time for the body of a failure, which only explains its status.
 const ERROR_BODY_TIME: Duration = Duration::from_secs(2);
 /// Number of bytes of a body that an error quotes.

@@ -25,14 +25,14 @@ def running(*command, **options):
 
 
 @contextlib.contextmanager
-def pushed(server, queue, folder, variables):
+def pushed(server, queue, folder, variables, *options):
     """Pushes a queue to the path /jobs of a server, and yields the process of the server."""
     env = {**os.environ, **variables, "PUSH_SECRET": SECRET}
     (folder / "key").write_text(SECRET)
     with contextlib.ExitStack() as stack, socket.create_server(("127.0.0.1", 0)) as listener:
         url, fd = f"http://127.0.0.1:{listener.getsockname()[1]}/jobs", listener.fileno()
         push = ["push", queue, "--url", url, "--secret-file", folder / "key", "--lease", "3s"]
-        stack.enter_context(running(binary(), *push, env=env))
+        stack.enter_context(running(binary(), *push, *options, env=env))
         command = [sys.executable, "-m", *server.format(fd).split()]
         with running(*command, env=env, cwd=FOLDER, pass_fds=[fd]) as process:
             listener.close()

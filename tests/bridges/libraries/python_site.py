@@ -49,6 +49,13 @@ def order(task: Context):
 
 
 @app.task
+def count(task: Context):
+    for number in range(3):
+        task.emit(number)
+    return "x" * 1_000_000
+
+
+@app.task
 def spin(task: Context, mark: Path):
     mark.touch()
     while not task.cancelled:

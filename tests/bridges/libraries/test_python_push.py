@@ -69,6 +69,14 @@ def test_durable_steps(site):
     assert job.result(30) == [True, 8, "yes"]
 
 
+def test_output_arrives_although_the_handler_cannot_reach_the_cluster(site, cluster, tmp_path):
+    queue = f"q{uuid.uuid4().hex}"
+    job = site.count.options(queue=queue).enqueue()
+    variables = {"SITE_QUEUE": queue, "FERRY_SERVER": "http://127.0.0.1:1"}
+    with pushed(SERVERS["fastapi"], queue, tmp_path, variables, "--server", cluster.url(1)):
+        assert [it.chunk.value for it in job.watch() if it.chunk] == [0, 1, 2]
+
+
 def test_cancellation(site, tmp_path):
     jobs = [task.enqueue(tmp_path / task.name) for task in (site.spin, site.hang)]
     wait_until(lambda: len(list(tmp_path.iterdir())) == 2, "both run")

@@ -16,6 +16,7 @@ const checked = ferry.task({ name: "checked", input: { "~standard": { validate: 
 const moody = ferry.task({
   name: "moody",
   run(_, task) {
+    task.emit(calls.moody);
     if (calls.moody++ === 0) throw new Snooze(1);
     if (!task.isLastAttempt) throw new Error("busy");
     task.progress(1);
@@ -57,6 +58,9 @@ async function serve() {
 
   const retried = await moody.enqueue();
   assert.deepEqual([await retried.result(), (await retried.status()).progress], [2, 1]);
+  const output = [];
+  for await (const { chunk } of retried.watch()) if (chunk) output.push(chunk.value);
+  assert.deepEqual(output, [0, 1, 2]);
   await assert.rejects(resultOf(doomed.step(7)), /gone/);
   assert.deepEqual(await handled.promise, [7, 1]);
 

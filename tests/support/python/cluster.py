@@ -103,7 +103,7 @@ class Cluster:
     def kill(self, node: int) -> None:
         os.kill(self.pid(node), signal.SIGKILL)
 
-    def start(self, node: int) -> None:
+    def start(self, node: int, *, waits: bool = True) -> None:
         """Restarts a node and waits until it is ready."""
         command = [binary(), "dev", "start", str(node), "--data-dir", str(self.data)]
         # Fails until `ferry dev` has noticed that the node is dead, and after a request that has
@@ -115,7 +115,7 @@ class Cluster:
             ),
             f"node {node} starts",
         )
-        wait_until(lambda: self.is_ready(node), f"node {node} is ready")
+        wait_until(lambda: not waits or self.is_ready(node), f"node {node} is ready")
 
     def __enter__(self) -> Cluster:
         return self

@@ -28,8 +28,12 @@ impl Types {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let mut query = TypesQuery::default();
         (query.queue, query.period) = (self.queue, Some(self.period));
-        let types = fetch(global.client()?.types(&query)).await?.items("types")?;
-        global.output().show_all(&types, "no task has run in this period", table)
+        let list = fetch(global.client()?.types(&query)).await?;
+        global.output().show_all(&list.items("types")?, "no task has run in this time", table)?;
+        if !global.output().json {
+            eprintln!("the node that answers has measured for {}", duration(list.measured_ms));
+        }
+        Ok(())
     }
 }
 

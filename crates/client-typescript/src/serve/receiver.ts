@@ -3,8 +3,9 @@
 import type { KeyObject } from "node:crypto";
 import { areRunnable, withFailureHandlers } from "../tasks/definitions.js";
 import { checkNames } from "../tasks/options.js";
-import type { Outcome } from "../tasks/outcome.js";
+import { bodyOf, type Outcome } from "../tasks/outcome.js";
 import type { AnyTask, Declaration } from "../tasks/task.js";
+import { within } from "../time.js";
 import { decode } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import type { LeasedTask } from "../worker/attempt.js";
@@ -12,7 +13,6 @@ import type { Host } from "../worker/host.js";
 import { Journal } from "../worker/journal.js";
 import { Lease } from "../worker/lease.js";
 import { deployWaitOf, type WorkerOptions } from "../worker/options.js";
-import { requestOf } from "../worker/settlements.js";
 import { keysOf, Refusal, verified } from "./signature.js";
 
 export interface ServeOptions extends Pick<WorkerOptions, "deployWait" | "logger"> {
@@ -38,6 +38,8 @@ export interface Answer {
 }
 
 const BODY_BYTES_MAX = 4 << 20;
+// Time for which the report of a failed step may delay an answer.
+const STEPS_MS_MAX = 2_000;
 
 /** @internal */
 export class Receiver {
@@ -83,9 +85,11 @@ export class Receiver {
       );
       // The limit of the queue is unknown here, so only the document can name the last attempt.
       lease.attempt.attemptsOfQueue = 0;
-      lease.attempt.carriesOutput = false;
       lease.hasStarted = true;
-      void lease.attempt.perform(this.#ferry, this.#tasks, this.#deployWaitMs).then((outcome) => {
+      void lease.attempt.perform(this.#ferry, this.#tasks, this.#deployWaitMs).then(async (outcome) => {
+        const { live } = lease.attempt;
+        // An older `ferry push` would reject the steps in an answer.
+        if (live?.hasFailedSteps && outcome.action === "nack") await within(STEPS_MS_MAX, live.flush("failed"));
         if (!lease.isHeld) return;
         lease.end();
         this.#journal.settled(lease, outcome, expectedState(lease, outcome));
@@ -128,7 +132,7 @@ function taskOf(body: Buffer): LeasedTask {
 
 function answerOf(lease: Lease, outcome: Outcome): Answer {
   const headers = { "content-type": "application/json", "ferry-action": outcome.action };
-  return { status: 200, headers, body: requestOf(lease, outcome, undefined).body };
+  return { status: 200, headers, body: lease.attempt.withPushedReport(bodyOf(outcome), outcome.action !== "release") };
 }
 
 /** Only the pusher learns the state that the cluster has stored. */

@@ -46,8 +46,6 @@ export class Attempt {
   declaration: Declaration | undefined;
   /** Aborted once its worker has begun to stop. */
   stopping: AbortSignal | undefined;
-  /** False if its settlement goes through `ferry push`, which may be too old for output. */
-  carriesOutput: boolean = true;
   /** Most attempts have neither output nor runs. */
   live: Live | undefined;
   #controller: AbortController | undefined;
@@ -139,7 +137,14 @@ export class Attempt {
   /** Returns the JSON of a request with the report, if there is one. That of a settlement has the last output. */
   withReport(body: string, outcome?: Outcome): string {
     let report = this.#report?.json ?? "{}";
-    if (outcome && this.live && this.carriesOutput) report = this.live.addTo(report, stepsOf(outcome));
+    if (outcome && this.live) report = this.live.addTo(report, outcome.action === "nack" ? "failed" : undefined);
+    return report === "{}" ? body : withField(body, "report", report);
+  }
+
+  /** Returns the JSON of an answer to `ferry push`, which knows the format level. */
+  withPushedReport(body: string, hasProgress: boolean): string {
+    const own = (hasProgress && this.#report?.json) || "{}";
+    const report = this.live?.addChunksTo(own) ?? own;
     return report === "{}" ? body : withField(body, "report", report);
   }
 
@@ -166,17 +171,19 @@ export class Attempt {
     // A function that stops because the worker does has neither failed nor succeeded.
     return this.run(ferry, tasks).then(
       (result) => {
+        this.live?.stop();
         if (this.hasCancelHandler) return this.#startCancelHandler(ferry);
-        if (this.mayHaveStopped) return this.#afterOutput(RELEASED);
+        if (this.mayHaveStopped) return RELEASED;
         if (this.refusal) return ofRefusal(this.refusal.error, deployWaitMs);
-        return this.#afterOutput(this.outcome ?? ofResult(result, name));
+        return this.outcome ?? ofResult(result, name);
       },
       (error) => {
+        this.live?.stop();
         if (this.hasCancelHandler) return this.#startCancelHandler(ferry);
-        if (this.interruption) return this.#afterOutput(RELEASED);
+        if (this.interruption) return RELEASED;
         if (this.refusal) return ofRefusal(error, deployWaitMs);
         const outcome = this.outcome?.action === "nack" ? this.outcome : ofError(error, tasks.get(name)?.isRetried);
-        return this.#afterOutput(this.#pass?.failedStep ? inStep(outcome, this.#pass.failedStep) : outcome);
+        return this.#pass?.failedStep ? inStep(outcome, this.#pass.failedStep) : outcome;
       },
     );
   }
@@ -192,14 +199,6 @@ export class Attempt {
     return this.task.records ? result.finally(() => this.reportLoading) : result;
   }
 
-  /** Returns an outcome, after the last output if its settlement cannot carry that. */
-  #afterOutput(outcome: Outcome): Outcome | Promise<Outcome> {
-    this.live?.stop();
-    const isLost = this.interruption && this.interruption.code !== "stopping";
-    if (!this.live || isLost || (this.carriesOutput && outcome.action !== "release")) return outcome;
-    return this.live.flush(stepsOf(outcome)).then(() => outcome);
-  }
-
   /** Returns nothing without the permission `read`. */
   async #storedReport(): Promise<Api["TaskDocument"]["report"]> {
     const request = { method: "GET", path: pathOf("tasks", this.task.id), timeoutMs: OPTIONAL_TIMEOUT_MS } as const;
@@ -212,7 +211,6 @@ export class Attempt {
 
   /** If this request fails, the handler starts when the lease runs out. */
   async #startCancelHandler({ sender }: Host): Promise<Outcome> {
-    this.live?.stop();
     const path = pathOf("leases", this.task.lease.id, "release");
     await sender.send({ method: "POST", path, body: "{}", timeoutMs: OPTIONAL_TIMEOUT_MS }).catch(() => {});
     return RELEASED;
@@ -299,9 +297,4 @@ export class Attempt {
     });
     return inputs ? results : results[0];
   }
-}
-
-/** Returns the steps that the last report of an attempt has. */
-function stepsOf({ action }: Outcome): "failed" | undefined {
-  return action === "nack" ? "failed" : undefined;
 }

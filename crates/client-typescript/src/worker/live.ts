@@ -23,7 +23,7 @@ const ERROR_LENGTH_MAX = 512;
 const STEP_DELAY_MS = 500;
 // Shortest time between two requests.
 const INTERVAL_MS = 100;
-const TIMEOUT_MS = 10_000;
+const OLD_CLUSTER = `the output of jobs is dropped until all nodes have format level ${LEVEL}`;
 
 interface Run {
   readonly name: string;
@@ -89,12 +89,20 @@ export class Live {
     const items = this.#itemsOf(steps);
     if (steps === "running" && items.length > 0) this.#unknown.clear();
     if ((this.#sender.formatLevel ?? LEVEL) < LEVEL) {
-      this.#lose(`all nodes need format level ${LEVEL}`);
+      if (this.#chunks.length > 0) warnOnce(OLD_CLUSTER, { code: "FERRY_LOST_OUTPUT" });
+      this.#dropUpTo(this.#offset + this.#chunks.length);
       return report;
     }
-    const withSteps = items.length > 0 ? withField(report, "steps", JSON.stringify(items)) : report;
-    if (this.#chunks.length === 0) return withSteps;
-    return withField(withSteps, "output", `[${this.#chunks.join()}],"output_offset":${this.#offset}`);
+    return this.addChunksTo(items.length > 0 ? withField(report, "steps", JSON.stringify(items)) : report);
+  }
+
+  addChunksTo(report: string): string {
+    if (this.#chunks.length === 0) return report;
+    return withField(report, "output", `[${this.#chunks.join()}],"output_offset":${this.#offset}`);
+  }
+
+  get hasFailedSteps(): boolean {
+    return this.#failed.length > 0;
   }
 
   /** Sends the chunks and some steps as the body of an extension. */
@@ -109,15 +117,15 @@ export class Live {
     this.#dropUpTo(end);
   }
 
-  /** Sends the rest before a settlement that cannot carry it. Never throws. */
+  /** Sends the chunks and some steps. Throws if the cluster is unreachable. */
   flush(steps?: Steps): Promise<void> {
-    return this.send(this.#extend, steps).catch((error) => this.#lose(error.message));
+    return this.send(this.#extend, steps);
   }
 
   readonly #extend = async (body: string): Promise<void> => {
     const path = pathOf("leases", this.#lease, "extend");
     try {
-      const answer = await this.#sender.send<Api["Extended"]>({ method: "POST", path, body, timeoutMs: TIMEOUT_MS });
+      const answer = await this.#sender.send<Api["Extended"]>({ method: "POST", path, body });
       // After this answer, the cluster lets other tasks with the same key run.
       if (answer.cancelled) this.#onCancelled();
     } catch (error) {
@@ -132,7 +140,7 @@ export class Live {
       await sleep(0);
       while (!this.#isStopped && this.#chunks.length + this.#unknown.size > 0) {
         // The chunks stay for the next round if the cluster is unreachable.
-        await this.send(this.#extend, "running").catch(() => {});
+        await this.flush("running").catch(() => {});
         await sleep(INTERVAL_MS);
       }
       this.#isSending = false;
@@ -153,11 +161,6 @@ export class Live {
       occurrence: run.occurrence,
       running_ms: Math.floor(now - (this.#running.get(run) ?? now)),
     };
-  }
-
-  #lose(reason: string): void {
-    if (this.#chunks.length > 0) warnOnce(`the output of a job was dropped: ${reason}`, { code: "FERRY_LOST_OUTPUT" });
-    this.#dropUpTo(this.#offset + this.#chunks.length);
   }
 
   #dropUpTo(end: number): void {

@@ -129,6 +129,8 @@ export class Settlements {
     const request = requestOf(lease, outcome, key);
     for (;;) {
       try {
+        // A release has no report.
+        if (outcome.action === "release" && lease.attempt.live) await lease.attempt.live.flush();
         const { state, attempt } = await this.#sender.send<Api["Settled"]>(request);
         return outcome.action === "nack" && attempt === lease.attempt.task.attempt - 1 ? "declined" : state;
       } catch (error) {

@@ -265,8 +265,13 @@ impl Worker {
             let is_wait = task.release().wake.is_some();
             let report = if is_wait { task.whole_report(&self.client).await } else { None };
             if let report @ Some(_) = task.live().add_to(report, &self.client, false) {
+                let has_output = report.as_ref().is_some_and(|it| !it.output.is_empty());
                 let request = ExtendRequest { report, ..ExtendRequest::default() };
-                let _ = self.client.extend(lease, &request).timeout(REPORT_TIMEOUT).await;
+                let send = || async {
+                    let sent = self.client.extend(lease, &request).timeout(REPORT_TIMEOUT).await;
+                    if has_output { sent.map(drop) } else { Ok(()) }
+                };
+                let _ = Box::pin(self.retrying(send)).await;
             }
             if let Some(request) = task.take_start_over() {
                 return Box::pin(self.start_over(lease, request)).await;

@@ -8,6 +8,7 @@ mod commands;
 mod dead_letters;
 mod lives;
 mod locks;
+mod output;
 mod rates;
 mod records;
 mod spilling;

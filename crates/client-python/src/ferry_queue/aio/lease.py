@@ -18,6 +18,7 @@ from ferry_queue.aio import sender
 from ferry_queue.aio.client import Client
 from ferry_queue.errors import FerryError, LeaseLost, RequestRejected
 from ferry_queue.running.attempt import decode_payload
+from ferry_queue.running.live import Live
 from ferry_queue.running.outcome import Outcome
 from ferry_queue.running.report import Report
 from ferry_queue.transport.documents import encode
@@ -40,8 +41,7 @@ CANCELLED = "was cancelled"
 class Lease:
     """The lease on one task, extended in the background until it is settled or lost."""
 
-    # True if a settlement can have the last chunks, and the steps that have failed.
-    carries_output = True
+    is_pushed = False
     _sending: asyncio.Task[None] | None = None
 
     def __init__(
@@ -127,9 +127,8 @@ class Lease:
     def encode(self, outcome: Outcome, **fields: Any) -> bytes:
         """Returns the JSON of `settlement`. Any thread may call this."""
         report = {} if outcome.action == "release" else self.report.fields()
-        if (live := self.report.live) and outcome.action != "release" and self.carries_output:
-            rest = live.fields(self._client.cluster.format_level, steps_of(outcome))
-            report = {"report": report.get("report", {}) | rest} if rest else report
+        if (live := self.report.live) and (rest := self._last_output(live, outcome)):
+            report = {"report": (report or fields).get("report", {}) | rest}
         body = encode({**fields, **outcome.fields, **report})
         if not outcome.result:
             return body
@@ -178,8 +177,8 @@ class Lease:
     async def _send(self, outcome: Outcome) -> str:
         if self.must_read_report:
             await self._read_report()
-        if outcome.action == "release":
-            await self._flush(outcome)
+        if outcome.action == "release" and (live := self.report.live):
+            await sender.send(live, self._client.cluster, self._send_output)
         if outcome.is_wait and (report := self.report.fields()):
             # A release has no report.
             self.stop_extending()
@@ -215,12 +214,14 @@ class Lease:
 
     async def _send_output(self, body: dict[str, Any]) -> None:
         # After this answer, the cluster lets other tasks with the same key run.
-        if (await self._send_extension(body)).get("cancelled") and self.carries_output:
+        if (await self._send_extension(body)).get("cancelled") and not self.is_pushed:
             self.lose(CANCELLED)
 
-    async def _flush(self, outcome: Outcome) -> None:
-        if live := self.report.live:
-            await sender.flush(live, self._client.cluster, self._send_output, steps_of(outcome))
+    def _last_output(self, live: Live, outcome: Outcome) -> dict[str, Any]:
+        """Returns the fields that the report of a settlement gets. A release has no report."""
+        if outcome.action == "release":
+            return {}
+        return live.fields(self._client.cluster.format_level, "failed" * (outcome.action == "nack"))
 
     def _schedule(self) -> asyncio.Handle:
         # Most leases are settled before this timer, and need no asyncio task.
@@ -275,11 +276,6 @@ class Lease:
         # Python 3.10 does not accept the final Z.
         duration = datetime.fromisoformat(end[:-1]) - datetime.fromisoformat(start[:-1])
         return max(duration.total_seconds(), 0.0)
-
-
-def steps_of(outcome: Outcome) -> str:
-    """Returns the steps that the last report of an attempt has."""
-    return "failed" if outcome.action == "nack" else ""
 
 
 def call_quietly(call: Callable[..., object], function: Callable[[], None]) -> None:

@@ -13,8 +13,6 @@ from ferry_queue.transport.cluster import Cluster
 
 # Shortest time between two requests, in seconds.
 INTERVAL = 0.1
-# Longest time for which the last chunks delay the end of an attempt, in seconds.
-FLUSH_TIME_MAX = 10.0
 
 Extend = Callable[[dict[str, Any]], Awaitable[object]]
 
@@ -22,22 +20,17 @@ Extend = Callable[[dict[str, Any]], Awaitable[object]]
 async def keep_sending(live: Live, cluster: Cluster, extend: Extend) -> None:
     """Ends when there is nothing more to send."""
     while live.keeps_sender():
-        await send(live, cluster, extend, "running")
+        # The chunks stay for the next round if the cluster is unreachable.
+        with contextlib.suppress(FerryError):
+            await send(live, cluster, extend, "running")
         await asyncio.sleep(INTERVAL)
 
 
-async def flush(live: Live, cluster: Cluster, extend: Extend, steps: str) -> None:
-    """Sends the rest before a settlement that cannot carry it."""
-    with contextlib.suppress(asyncio.TimeoutError):
-        await asyncio.wait_for(send(live, cluster, extend, steps), FLUSH_TIME_MAX)
-
-
-async def send(live: Live, cluster: Cluster, extend: Extend, steps: str) -> None:
-    """Keeps the chunks for the next call if the cluster is unreachable."""
-    with contextlib.suppress(FerryError):
-        if live.chunks and not cluster.has_answered:
-            await extend({})
-        if report := live.fields(cluster.format_level, steps):
-            with contextlib.suppress(RequestRejected):
-                await extend({"report": report})
-            live.confirm(report)
+async def send(live: Live, cluster: Cluster, extend: Extend, steps: str = "") -> None:
+    """Sends the chunks and some steps. Raises FerryError if the cluster is unreachable."""
+    if live.chunks and not cluster.has_answered:
+        await extend({})
+    if report := live.fields(cluster.format_level, steps):
+        with contextlib.suppress(RequestRejected):
+            await extend({"report": report})
+        live.confirm(report)

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import dataclasses
 import operator
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
@@ -16,7 +16,7 @@ from ferry_queue.aio.queue_state import is_finished
 from ferry_queue.app.context import parse_time
 from ferry_queue.app.hints import no_attribute
 from ferry_queue.app.results import select
-from ferry_queue.app.updates import JobUpdate, Updates
+from ferry_queue.app.updates import AsyncUpdates, JobUpdate, Updates
 from ferry_queue.durable.results import Enqueued
 from ferry_queue.errors import TaskCancelled
 from ferry_queue.options import Duration
@@ -132,9 +132,13 @@ class Job(Enqueued, Generic[R]):
                     if update := updates.of_line(next(lines)):
                         yield update
 
-    async def awatch(self, after: str | int | None = None) -> AsyncIterator[JobUpdate[R]]:
-        """See `watch`."""
+    def awatch(self, after: str | int | None = None) -> AsyncUpdates[R]:
+        """See `watch`. After a timeout or an error, the next `anext` continues."""
         updates = Updates(self.id, after, self._status_of)
+        return AsyncUpdates(updates, self._awatch)
+
+    async def _awatch(self, updates: Updates[R]) -> AsyncGenerator[JobUpdate[R], None]:
+        after = updates.last_id
         with self._producer.naming_missing_job(self.id):
             if (events := self._producer.captured_events(self.id, after)) is not None:
                 for known in filter(None, (updates.of_event(*it) for it in events)):

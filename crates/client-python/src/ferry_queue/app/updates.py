@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import dataclasses
-from collections.abc import Callable
+from collections.abc import AsyncGenerator, Callable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from ferry_queue.errors import JobNotFound
+from ferry_queue.errors import FerryError, JobNotFound
 from ferry_queue.transport.attempt import Request
 from ferry_queue.transport.documents import decode
 
@@ -60,13 +61,13 @@ class Updates(Generic[R]):
     ) -> None:
         self.has_ended = False
         self._job = job
-        self._id = self._next_id = str(after or 0)
+        self.last_id = self._next_id = str(after or 0)
         self._status = status
         self._payload: dict[str, Any] = {}
 
     def request(self) -> Request:
         """Returns the request for the rest."""
-        return Request.read("tasks", self._job, "watch", query={"after": self._id})
+        return Request.read("tasks", self._job, "watch", query={"after": self.last_id})
 
     def of_line(self, line: bytes) -> JobUpdate[R] | None:
         """Returns the update that a line completes."""
@@ -77,7 +78,7 @@ class Updates(Generic[R]):
 
     def of_event(self, event_id: str, event: dict[str, Any]) -> JobUpdate[R] | None:
         """Returns None for the events of later releases."""
-        self._id, self.has_ended = event_id, event.get("end", False)
+        self.last_id, self.has_ended = event_id, event.get("end", False)
         news: dict[str, Any] = {}
         if event.get("removed"):
             detail = f"the job {self._job} was removed"
@@ -94,3 +95,28 @@ class Updates(Generic[R]):
         elif gap := event.get("gap"):
             news["gap"] = range(gap["first"], gap["last"] + 1)
         return JobUpdate(id=event_id, **news) if news else None
+
+
+class AsyncUpdates(Generic[R]):
+    """Iterates over updates. A generator would look finished after a cancelled wait."""
+
+    def __init__(
+        self, updates: Updates[R], read: Callable[[Updates[R]], AsyncGenerator[JobUpdate[R], None]]
+    ) -> None:
+        self._updates, self._read = updates, read
+        self._stream = read(updates)
+
+    def __aiter__(self) -> AsyncUpdates[R]:
+        return self
+
+    async def __anext__(self) -> JobUpdate[R]:
+        try:
+            return await anext(self._stream)
+        except (asyncio.CancelledError, FerryError):
+            self._stream = self._read(self._updates)
+            raise
+
+    async def aclose(self) -> None:
+        """Closes the connection, and ends the updates."""
+        self._updates.has_ended = True
+        await self._stream.aclose()

@@ -32,7 +32,7 @@ class Live:
         # The start of each run, and those runs that were not reported yet.
         self._running: dict[tuple[str, int], float] = {}
         self._unknown: set[tuple[str, int]] = set()
-        self._failed: deque[dict[str, Any]] = deque(maxlen=STEPS_MAX)
+        self.failed: deque[dict[str, Any]] = deque(maxlen=STEPS_MAX)
         self._has_sender = False
         self._lock = threading.RLock()
 
@@ -55,7 +55,7 @@ class Live:
             self._unknown.discard(key)
             began = self._running.pop(key, now)
             if error is not None:
-                self._failed.append({**fields_of(key, now - began), "error": error[:512]})
+                self.failed.append({**fields_of(key, now - began), "error": error[:512]})
 
     def needs_sender(self) -> bool:
         """Returns True if the caller must start a sender."""
@@ -76,8 +76,8 @@ class Live:
             if self.chunks:
                 report = {"output": [it for it, _ in self.chunks], "output_offset": self._offset}
             now = time.monotonic()
-            if steps == "failed" and self._failed:
-                report["steps"] = list(self._failed)
+            if steps == "failed" and self.failed:
+                report["steps"] = list(self.failed)
             elif steps == "running" and any(
                 now - self._running[it] >= STEP_DELAY for it in self._unknown
             ):

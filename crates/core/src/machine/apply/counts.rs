@@ -1,9 +1,10 @@
 //! Updates the statistics. A transaction postpones that until its commit.
 
-use ferry_types::TaskId;
+use ferry_types::Timestamp;
 
 use super::context::ApplyContext;
-use crate::machine::stats::{Count, PickupSample, QueueStats, TypeCount};
+use super::undo_log::UndoLog;
+use crate::machine::stats::{Count, PickupSample, QueueStats, TypeCount, TypeStats};
 use crate::machine::task::Task;
 use crate::view::QueueTotals;
 
@@ -19,23 +20,24 @@ impl ApplyContext<'_> {
 
     /// Counts the end of a lease for the type of its task. `count` gets the time since the start.
     pub(super) fn count_attempt(
-        &mut self,
-        id: TaskId,
+        types: &mut TypeStats,
+        undo_log: Option<&mut UndoLog>,
+        now: Timestamp,
+        task: &Task,
         count: impl FnOnce(Option<u64>) -> TypeCount,
     ) {
-        let now = self.machine.now();
-        let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
         // A late ack says nothing about the time of its attempt.
         let start = task.last_lease().filter(|_| task.has_lease()).map(|it| it.started_at());
         let count = count(start.map(|at| now.as_millis().saturating_sub(at.as_millis())));
-        match &mut self.undo_log {
-            Some(undo_log) => undo_log.type_counts.push((task.queue, type_of(task).into(), count)),
-            None => self.machine.types.count(now, task.queue, type_of(task), count),
+        let task_type = task.task_type().unwrap_or_default();
+        match undo_log {
+            Some(undo_log) => undo_log.type_counts.push((task.queue, task_type.into(), count)),
+            None => types.count(now, task.queue, task_type, count),
         }
     }
 
     /// Adds a new lease to the statistics.
-    pub(crate) fn count_lease(&mut self, id: TaskId, task: &PickupSample, worker: Option<&str>) {
+    pub(crate) fn count_lease(&mut self, task: &PickupSample, worker: Option<&str>) {
         let (now, queue) = (self.machine.now(), task.queue);
         let queues = &self.machine.queues;
         let leased = queues.any(queue).leased();
@@ -48,8 +50,6 @@ impl ApplyContext<'_> {
             let wait = QueueTotals { waits: 1, waited_ms, ..QueueTotals::default() };
             stats.totals.add(&wait);
             self.machine.totals.add(&wait);
-            let task_type = self.machine.tasks.get(id).map_or("", type_of);
-            self.machine.types.count(now, queue, task_type, TypeCount::Started { waited_ms });
         }
     }
 
@@ -62,8 +62,4 @@ impl ApplyContext<'_> {
             stats.totals.add(events);
         }
     }
-}
-
-fn type_of(task: &Task) -> &str {
-    task.task_type().unwrap_or_default()
 }

@@ -9,7 +9,7 @@ use super::context::ApplyContext;
 use super::work::TASK_STEPS;
 use crate::command::{QueueSettings, UniqueEnd};
 use crate::event::EventName;
-use crate::machine::stats::Count;
+use crate::machine::stats::{Count, TypeCount};
 use crate::machine::tables::Failure;
 use crate::machine::task::{Task, TaskState, error_line};
 use crate::{Effect, Feature};
@@ -22,9 +22,6 @@ impl ApplyContext<'_> {
     }
 
     pub(super) fn succeed(&mut self, id: TaskId, token: LeaseToken) {
-        let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
-        let started_at = task.last_lease().map(|lease| lease.started_at());
-        self.count(task.queue, Count::Acked { started_at });
         self.note_completion(id);
         self.finish(id, EventName::Acked, |finished_at, kept_until| TaskState::Succeeded {
             token,
@@ -33,14 +30,17 @@ impl ApplyContext<'_> {
         });
     }
 
-    /// Reports to the leader how long a registered worker took for a task, if the task has a type.
+    /// Counts a success. Reports to the leader how long a registered worker took, if the task has a type.
     fn note_completion(&mut self, id: TaskId) {
-        let workers = &self.machine.queues.workers;
+        let (now, workers) = (self.machine.now(), &self.machine.queues.workers);
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
+        let started_at = task.last_lease().map(|lease| lease.started_at());
+        let success = |ran_ms| TypeCount::Succeeded { ran_ms };
+        Self::count_attempt(&mut self.machine.types, self.undo_log.as_mut(), now, task, success);
         let worker = workers.session_of(task).and_then(|session| workers.get(session));
-        let Some(worker) = worker else { return };
-        if let (Some(task_type), Some(last)) = (task.task_type(), task.last_lease()) {
-            let duration = self.machine.now().saturating_since(last.started_at());
+        if let (Some(worker), Some(task_type), Some(start)) = (worker, task.task_type(), started_at)
+        {
+            let duration = now.saturating_since(start);
             let (worker, task_type) = ((&*worker.name).into(), task_type.into());
             self.changes.completed_tasks.push(Effect::TaskCompleted {
                 worker,
@@ -48,6 +48,7 @@ impl ApplyContext<'_> {
                 duration,
             });
         }
+        self.count(task.queue, Count::Acked { started_at });
     }
 
     /// Finishes a task whose time to live ended, unless it is about to get another one.

@@ -72,9 +72,10 @@ impl ApplyContext<'_> {
         if counts_as != CountsAs::Nothing {
             // Nobody knows for how long a lost attempt has run.
             let is_known = reason == LeaseEnd::Failed;
-            self.count_attempt(id, |ms| TypeCount::Failed {
-                ran_ms: ms.filter(|_| is_known),
-                is_dead,
+            let now = self.machine.now();
+            let task = self.machine.tasks.get(id).expect("the lease has a task");
+            Self::count_attempt(&mut self.machine.types, self.undo_log.as_mut(), now, task, |ms| {
+                TypeCount::Failed { ran_ms: ms.filter(|_| is_known), is_dead }
             });
         }
         if is_dead {
@@ -123,7 +124,6 @@ impl ApplyContext<'_> {
 
     fn finish_lease(&mut self, id: TaskId, token: Option<LeaseToken>) -> StateName {
         if let Some(token) = token {
-            self.count_attempt(id, |ran_ms| TypeCount::Succeeded { ran_ms });
             self.succeed(id, token);
             return StateName::Succeeded;
         }

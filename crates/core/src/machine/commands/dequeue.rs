@@ -148,13 +148,13 @@ impl ApplyContext<'_> {
         let task = self.machine.tasks.get(id).expect("ready tasks are in the table");
         self.work.add_payload(task.payload_bytes.into());
         let attempt = task.attempt.saturating_add(1);
-        let sample = PickupSample::new(task);
+        let (sample, started_at) = (PickupSample::new(task), self.machine.now());
+        self.machine.types.count_start(started_at, task, sample.due);
         let settings = self.settings(task.queue);
         let length_ms = lease_ms.unwrap_or(task.lease_ms(settings));
         let has_limits = !self.machine.queues.limits.is_empty();
         let uses_budget = settings.rate.is_some() || settings.fair || has_limits;
         let has_key_rate = settings.key_rate.is_some();
-        let started_at = self.machine.now();
         let limit_ms = task.time_limit_ms(settings);
         // A task that hangs before it can report its start loses its lease. That must happen at
         // most once, and not kill it.
@@ -186,7 +186,7 @@ impl ApplyContext<'_> {
         if has_key_rate {
             self.change_key_tokens(id, |tokens, rate| tokens.consume(rate, started_at));
         }
-        self.count_lease(id, &sample, worker);
+        self.count_lease(&sample, worker);
         reply::Lease {
             task: id.get(),
             token: token.get(),

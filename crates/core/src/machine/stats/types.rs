@@ -5,6 +5,7 @@ use std::time::Duration;
 use ferry_types::Timestamp;
 use ferry_types::limits::{TYPE_SERIES_MAX, TYPE_SERIES_OF_QUEUE_MAX};
 
+use crate::machine::task::Task;
 use crate::view::types::TypeTotals;
 
 /// The remaining series are for the other types of queues.
@@ -47,6 +48,13 @@ impl Series {
 }
 
 impl TypeStats {
+    pub(crate) fn count_start(&mut self, now: Timestamp, task: &Task, due: Option<Timestamp>) {
+        let Some(due) = due else { return };
+        let waited_ms = now.as_millis().saturating_sub(due.as_millis());
+        let task_type = task.task_type().unwrap_or_default();
+        self.count(now, task.queue, task_type, TypeCount::Started { waited_ms });
+    }
+
     pub(crate) fn count(&mut self, now: Timestamp, queue: u32, task_type: &str, count: TypeCount) {
         let key = (queue, Some(task_type));
         if self.series.get(self.last).is_none_or(|last| last.key() != key) {
