@@ -45,7 +45,8 @@ def watching(cluster: Cluster, tasks: list[str]) -> Iterator[None]:
         for number, task in enumerate(tasks):
             url = httpx.URL(cluster.url(1 + number % 3))
             connection = stack.enter_context(socket.create_connection((url.host, url.port)))
-            connection.sendall(f"GET /v1/tasks/{task}/watch HTTP/1.1\r\nhost: a\r\n\r\n".encode())
+            request = f"GET /v1/tasks/{task}/watch HTTP/1.1\r\nhost: localhost\r\n\r\n"
+            connection.sendall(request.encode())
             assert connection.recv(4096).startswith(b"HTTP/1.1 200")
         yield
 
@@ -93,13 +94,15 @@ def latency() -> None:
         return [time.time() - it.chunk.value[0] for it in updates if it.chunk]
 
     with Cluster() as cluster, ThreadPoolExecutor() as pool:
-        job = post(cluster, "/v1/queues/default/tasks", {"type": "stream", "payload": {}})["id"]
+        job = App(servers=cluster.servers).named("stream").enqueue().id
         command = [sys.executable, "-B", "-m", "ferry_queue", "watch"]
         variables = {"FERRY_SERVER": ",".join(cluster.servers), "PYTHONPATH": ":".join(sys.path)}
         with subprocess.Popen(command, env=variables, stderr=subprocess.DEVNULL) as worker:
-            with watching(cluster, [job] * 3):
-                lists = list(pool.map(delays, cluster.servers, [job] * 3))
-            worker.terminate()
+            try:
+                with watching(cluster, [job] * 3):
+                    lists = list(pool.map(delays, cluster.servers, [job] * 3))
+            finally:
+                worker.terminate()
     assert [len(it) for it in lists] == [CHUNKS] * 3
     cuts = quantiles([delay * 1000 for it in lists for delay in it], n=100)
     print(f"a chunk takes {cuts[49]:.0f} ms at the median, and {cuts[98]:.0f} ms at p99")
