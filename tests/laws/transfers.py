@@ -10,6 +10,7 @@ IMPORT = Request("ferry import", "")
 # The fields that an import changes or loses. docs/reference/export.md has the same list.
 NEW = {"id", "index", "enqueued_at", "started_at", "first_started_at", "finished_at"}
 LOST = {"first_enqueued_at", "lease", "last_attempt", "report", "lost_leases", "parent"}
+LOST.add("last_chunk")
 
 
 class Reloads(Law):
