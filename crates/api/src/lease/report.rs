@@ -30,6 +30,7 @@ pub struct Report {
     /// Chunks to append to the output: JSON values of up to 64 KiB each. Only a live lease appends.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "json::or_default")]
     #[schemars(length(max = CHUNKS_PER_REPORT_MAX))]
+    #[schemars(extend("items" = {"description": "A chunk."}))]
     pub output: Vec<Box<RawValue>>,
     /// The number of chunks that this lease has emitted before these. The cluster skips those that it
     /// has, so a report can be repeated. If some are missing, readers see a gap. Needed with `output`.
