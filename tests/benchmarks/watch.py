@@ -73,19 +73,15 @@ def watchers() -> None:
         before = memory_bytes(cluster)
         with watching(cluster, tasks):
             print(f"{(memory_bytes(cluster) - before) / WATCHERS / 1000:.1f} KB per watcher")
-        for scenario in (
-            ("enqueue", "--concurrency=64"),
-            ("drain", "--concurrency=8", "--batch=100"),
-        ):
-            ratios = []
-            for number in range(ROUNDS):
-                rates = {}
-                for count in (0, WATCHERS)[:: -1 if number % 2 else 1]:
-                    with watching(cluster, tasks[:count]):
-                        rates[count] = rate(cluster, *scenario)
-                ratios.append(rates[WATCHERS] / rates[0])
-            spread = f"{min(ratios):.2f} to {max(ratios):.2f}"
-            print(f"{scenario[0]}: {median(ratios):.2f} of the rate without watchers ({spread})")
+        ratios = []
+        for number in range(ROUNDS):
+            rates = {}
+            for count in (0, WATCHERS)[:: -1 if number % 2 else 1]:
+                with watching(cluster, tasks[:count]):
+                    rates[count] = rate(cluster, "enqueue", "--concurrency=64")
+            ratios.append(rates[WATCHERS] / rates[0])
+        spread = f"{min(ratios):.2f} to {max(ratios):.2f}"
+        print(f"enqueue: {median(ratios):.2f} of the rate without watchers ({spread})")
 
 
 def latency() -> None:
