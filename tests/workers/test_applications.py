@@ -33,7 +33,9 @@ class Application:
 
     def send(self, body, node=1, key=None, **options):
         url = f"{self.cluster.url(node)}/v1/applications/{self.name}"
-        headers = {"Authorization": f"Bearer {key}"} if key else {}
+        headers = {"Ferry-Timeout-Ms": "25000"} | (
+            {"Authorization": f"Bearer {key}"} if key else {}
+        )
         return httpx.put(url, json=body | options, headers=headers, verify=TLS, timeout=30)
 
     def declare(self, code, **options):

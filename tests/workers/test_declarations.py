@@ -23,7 +23,7 @@ def deploy(queue, declared, **variables):
 def state(queue):
     settings = queue.cluster.get(f"/v1/queues/{queue.name}")["settings"]
     assert "declared" not in settings
-    schedules = queue.cluster.get("/v1/schedules")["schedules"]
+    schedules = queue.cluster.get("/v1/schedules?limit=1000")["schedules"]
     own = {
         it["schedule"].split(".")[1]: it["cron"] for it in schedules if it["queue"] == queue.name
     }

@@ -49,7 +49,9 @@ impl Field {
         let expanded = self.expand(value);
         let mut fields = ["*"; 6];
         fields[self.index] = &expanded;
-        CronParser::new().parse(&fields.join(" ")).map(drop).map_err(|_| self.syntax())
+        // Without a year, `croner` marks each of 5,000 years.
+        let expression = format!("{} 2000", fields.join(" "));
+        CronParser::new().parse(&expression).map(drop).map_err(|_| self.syntax())
     }
 
     /// Checks the value of a new expression. The error is the rule that it breaks.
