@@ -50,6 +50,9 @@ pub struct ApiKeySettings {
     /// Allows everything, including changes of the cluster and of API keys.
     #[serde(deserialize_with = "json::or_default")]
     pub admin: bool,
+    /// Allows taking backups, which contain the data of all queues.
+    #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
+    pub backup: bool,
     /// New credentials for signed requests, which the SQS endpoint accepts. Nodes store their secrets.
     #[serde(deserialize_with = "json::or_default", skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = API_KEY_SECRETS_MAX))]
@@ -180,6 +183,9 @@ pub struct ApiKeyDocument {
     pub read: Vec<QueuePattern>,
     /// True if it can do everything.
     pub admin: bool,
+    /// True if it can take backups. Absent if false; `admin` allows that too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub backup: bool,
     /// The ids of its signing keys, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub signing_key_ids: Vec<String>,

@@ -64,6 +64,19 @@ impl Route {
         }
     }
 
+    /// Returns true if the permission `backup` is enough, although [`access`](Self::access) asks for more.
+    pub fn is_for_backups(&self) -> bool {
+        self.path == GET_BACKUP.path
+    }
+
+    /// Describes the condition for requests in a sentence for the documentation.
+    pub fn describe_access(&self) -> String {
+        match self.is_for_backups() {
+            true => "Needs `backup` or `admin`.".into(),
+            false => self.access.describe(self.path),
+        }
+    }
+
     fn around_placeholder(&self) -> Option<(&'static str, &'static str)> {
         let (start, rest) = self.path.split_once('{')?;
         Some((start, rest.split_once('}')?.1))

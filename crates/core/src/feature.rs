@@ -162,6 +162,8 @@ pub enum Feature {
     Output,
     /// A change of many tasks can select by parent, or by what they wait for.
     DurableFilters,
+    /// An API key can have the permission `backup`.
+    BackupKeys,
 }
 
 impl Feature {
@@ -236,7 +238,8 @@ impl Feature {
             | Self::NackOptions
             | Self::LeasesAhead
             | Self::Output
-            | Self::DurableFilters => 4,
+            | Self::DurableFilters
+            | Self::BackupKeys => 4,
         }
     }
 }
@@ -312,6 +315,7 @@ impl fmt::Display for Feature {
             Self::LeasesAhead => "a dequeue with `ahead`, or an extension with `running_ms`",
             Self::Output => "the output of a task",
             Self::DurableFilters => "changing tasks by their parent or their wait",
+            Self::BackupKeys => "the permission `backup`",
             Self::Spilling => "keeping errors on disk",
             Self::FreedUniqueKeys => "freeing the unique keys of deleted tasks",
         })

@@ -121,7 +121,7 @@ impl Site {
 
     async fn admit(&self, authorization: Option<HeaderValue>) -> Result<Caller, ApiError> {
         let headers = authorization.map(|value| (AUTHORIZATION, value)).into_iter().collect();
-        access::admit(&self.process, &headers, Access::AnyKey).await
+        access::admit(&self.process, &headers, Access::AnyKey.into()).await
     }
 
     async fn read_form(

@@ -88,7 +88,7 @@ async fn admit(
     }
     let header = |name| request.headers.get(name).map(|value| value.as_bytes());
     if header(AUTHORIZATION).is_some_and(|value| value.starts_with(b"Bearer ")) {
-        let caller = access::admit(process, &request.headers, Access::AnyKey).await;
+        let caller = access::admit(process, &request.headers, Access::AnyKey.into()).await;
         return Ok((caller.map_err(refusal)?, None));
     }
     // SDKs always sign, so any other credentials stand for none.

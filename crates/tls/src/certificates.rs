@@ -151,6 +151,12 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
+/// Gives Ferry's algorithms to libraries that set up TLS themselves.
+pub fn install_provider() {
+    // Fails if that was done before.
+    let _ = CryptoProvider::clone(&provider()).install_default();
+}
+
 /// Returns true if a certificate was rejected because no trusted authority has signed it.
 pub fn is_from_unknown_authority(error: &Error) -> bool {
     // Another authority with the name of a trusted one causes `BadSignature`.

@@ -9,6 +9,6 @@ mod certificates;
 mod files;
 
 pub use authorities::{Authorities, AuthorityError};
-pub use certificates::{Certificates, is_from_unknown_authority, is_valid_for};
+pub use certificates::{Certificates, install_provider, is_from_unknown_authority, is_valid_for};
 pub use files::{CertificateFiles, TlsError};
 pub use rustls;

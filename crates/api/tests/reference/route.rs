@@ -9,7 +9,7 @@ use crate::{OVERVIEW, errors, examples, fields, items, join, operation, referred
 
 pub(crate) fn describe(page: &mut Page, route: &Route, schemas: &Schemas) {
     let operation = operation(route);
-    let permission = route.access.describe(route.path);
+    let permission = route.describe_access();
     let details = text(&operation["description"]).trim_end_matches(&permission);
     page.text(&format!("### {route}\n\n{}. {details}", text(&operation["summary"])));
 

@@ -64,7 +64,7 @@ enum Action {
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("permissions")
-    .args(["produce", "consume", "manage", "read", "admin"])
+    .args(["produce", "consume", "manage", "read", "backup", "admin"])
     .required(true)
     .multiple(true))]
 struct Settings {
@@ -82,6 +82,9 @@ struct Settings {
     /// Queues that it can read
     #[arg(long, value_name = "QUEUES", value_delimiter = ',')]
     read: Vec<QueuePattern>,
+    /// Allow taking backups, which contain the data of all queues
+    #[arg(long)]
+    backup: bool,
     /// Allow everything, including changes of the cluster and of API keys
     #[arg(long)]
     admin: bool,
@@ -151,7 +154,7 @@ impl Settings {
     }
 
     fn into_request(self, secret_sha256: Vec<String>, keep_secrets: u32) -> ApiKeySettings {
-        let Self { api_key: _, produce, consume, manage, read, admin, expires_at } = self;
+        let Self { api_key: _, produce, consume, manage, read, backup, admin, expires_at } = self;
         ApiKeySettings {
             secret_sha256,
             keep_secrets,
@@ -160,6 +163,7 @@ impl Settings {
             consume,
             manage,
             read,
+            backup,
             admin,
             ..ApiKeySettings::default()
         }
@@ -247,9 +251,11 @@ fn table(api_keys: &[Document<ApiKeyDocument>]) -> String {
         let names: Vec<&str> = queues.iter().map(QueuePattern::as_str).collect();
         cell(Some(names.join(",")).filter(|names| !names.is_empty()))
     };
+    let has_backup = api_keys.iter().any(|api_key| api_key.backup);
+    let headings: Vec<_> = headings.into_iter().chain(has_backup.then_some("BACKUP")).collect();
     let mut table = Table::new(&headings);
     for api_key in api_keys {
-        table.row(vec![
+        let mut row = vec![
             api_key.api_key.to_string(),
             api_key.secrets.to_string(),
             cell(api_key.expires_at),
@@ -258,7 +264,9 @@ fn table(api_keys: &[Document<ApiKeyDocument>]) -> String {
             queues(&api_key.manage),
             queues(&api_key.read),
             api_key.admin.to_string(),
-        ]);
+        ];
+        row.extend(has_backup.then(|| api_key.backup.to_string()));
+        table.row(row);
     }
     table.into_text()
 }

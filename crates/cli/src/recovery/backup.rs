@@ -10,8 +10,10 @@ use ferry_server::offline::{Source, is_backup, lower_priority};
 use indicatif::HumanBytes;
 use tokio::sync::mpsc;
 
+use super::bucket::{self, Bucket};
 use super::destination::Destination;
 use super::inspect::Report;
+use super::series::{Keep, Member};
 use super::{counted, on_thread, progress_bar, until_interrupted};
 use crate::arguments::Global;
 use crate::failure::Failure;
@@ -25,16 +27,34 @@ const CHUNKS_QUEUED_MAX: usize = 8;
 #[command(after_help = "Examples:
   ferry backup monday.ferry
   ferry backup - | age -r \"$RECIPIENT\" > monday.ferry.age
+  ferry backup s3://backups/production/ --keep 48
   ferry backup --stale last.ferry        from a node that has no leader
 
-The backup comes from a follower if one can be reached. It needs the permission admin.")]
+The backup comes from a follower if one can be reached. It needs the permission backup or admin.
+
+For S3, set AWS_REGION, and AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY unless the pod or machine
+has a role. AWS_ENDPOINT_URL names another provider. The backup is verified in TMPDIR first.")]
 pub(crate) struct Backup {
-    /// File to write, or - for stdout; an older backup is replaced when the new one is complete
+    /// File or s3:// URL to write, or - for stdout; an older backup is replaced when the new one is
+    /// complete
     file: PathBuf,
+    /// Add the backup to a folder in S3, and then delete all but this many; `all` deletes none
+    #[arg(long, value_name = "N")]
+    keep: Option<Keep>,
 }
 
 impl Backup {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
+        match bucket::url(&self.file) {
+            Some(url) => self.to_bucket(Bucket::open(url)?, global).await,
+            None if self.keep.is_some() => {
+                Err(Failure::new("--keep needs a folder in S3, such as s3://backups/production/"))
+            }
+            None => self.to_file(global).await,
+        }
+    }
+
+    async fn to_file(&self, global: &Global) -> Result<(), Failure> {
         let is_stdout = self.file == Path::new("-");
         if is_stdout && io::stdout().is_terminal() {
             return Err(Failure::new("a backup is binary; name a file, or redirect stdout"));
@@ -44,25 +64,46 @@ impl Backup {
         let taken = take(global, &client, &destination);
         let (report, bytes) = until_interrupted(Box::pin(taken)).await?;
         destination.finish()?;
-        let (tasks, queues) = (output::tasks(report.tasks), report.queues.len() as u64);
-        eprintln!(
-            "wrote {} to {name}: {tasks} in {}, at index {} of node {}",
-            HumanBytes(bytes),
-            counted(queues, "queue"),
-            report.index,
-            report.node
-        );
-        if global.output().json && !is_stdout {
-            global.output().document(&report)?;
+        announce(global, &client, &report, bytes, &name).await;
+        if global.output().json && !is_stdout { global.output().document(&report) } else { Ok(()) }
+    }
+
+    /// Uploads only a verified backup, and deletes old ones only after the upload.
+    async fn to_bucket(&self, bucket: Bucket, global: &Global) -> Result<(), Failure> {
+        if self.keep.is_none() && bucket.is_folder() {
+            let advice = "add --keep with the number of backups to keep there, or --keep all";
+            return Err(Failure::new(format!("{} is a folder; {advice}", self.file.display())));
         }
-        // A stale backup may be old, and there may be no leader to record it.
-        if !global.stale
-            && let Err(error) = client.record_backup(&StoredBackup::new(report.time.0)).await
-        {
-            let reason = Failure::from(error).line().unwrap_or_default();
-            eprintln!("ferry: the backup is complete, but the metric does not show it: {reason}");
+        let (destination, client) = (Destination::temporary()?, global.client()?);
+        let taken = take(global, &client, &destination);
+        let (report, bytes) = until_interrupted(Box::pin(taken)).await?;
+        let new = Member::new(report.time.0, &report.cluster, report.index);
+        let path = if self.keep.is_some() { bucket.path_of(&new) } else { bucket.path().clone() };
+        Box::pin(bucket.upload(&path, destination.file()?, bytes)).await?;
+        announce(global, &client, &report, bytes, &bucket.url_of(&path)).await;
+        if let Some(Keep::Newest(count)) = self.keep {
+            until_interrupted(Box::pin(bucket.expire(&new, count))).await?;
         }
-        Ok(())
+        if global.output().json { global.output().document(&report) } else { Ok(()) }
+    }
+}
+
+/// Tells the user and the cluster that a backup is stored.
+async fn announce(global: &Global, client: &Client, report: &Report, bytes: u64, name: &str) {
+    let (tasks, queues) = (output::tasks(report.tasks), report.queues.len() as u64);
+    eprintln!(
+        "wrote {} to {name}: {tasks} in {}, at index {} of node {}",
+        HumanBytes(bytes),
+        counted(queues, "queue"),
+        report.index,
+        report.node
+    );
+    // A stale backup may be old, and there may be no leader to record it.
+    if !global.stale
+        && let Err(error) = client.record_backup(&StoredBackup::new(report.time.0)).await
+    {
+        let reason = Failure::from(error).line().unwrap_or_default();
+        eprintln!("ferry: the backup is complete, but the metric does not show it: {reason}");
     }
 }
 

@@ -13,8 +13,10 @@ use crate::failure::Failure;
 pub(super) struct Destination {
     file: File,
     name: String,
-    /// The temporary and the final path, unless this is stdout, a pipe or a device.
+    /// The temporary and the final path, if this is a regular file with a name.
     paths: Option<(PathBuf, PathBuf)>,
+    /// True if nobody can read what was written before it is complete.
+    is_private: bool,
 }
 
 impl Destination {
@@ -30,14 +32,14 @@ impl Destination {
         let fail = |error| Failure::new(format!("cannot write to {name}: {error}"));
         if is_stdout {
             let file = io::stdout().as_fd().try_clone_to_owned().map_err(fail)?.into();
-            return Ok(Self { file, name, paths: None });
+            return Ok(Self { file, name, paths: None, is_private: false });
         }
         if path.is_dir() || name.ends_with('/') {
             return Err(Failure::new(format!("{name} is a directory; name a file in it")));
         }
         if path.exists() && !path.is_file() {
             let file = File::options().write(true).open(path).map_err(fail)?;
-            return Ok(Self { file, name, paths: None });
+            return Ok(Self { file, name, paths: None, is_private: false });
         }
         let mut start = Vec::new();
         if path.exists() {
@@ -58,7 +60,15 @@ impl Destination {
             return Err(Failure::new(format!("another process is writing {name}")));
         }
         file.set_len(0).map_err(fail)?;
-        Ok(Self { file, name, paths: Some((partial, path)) })
+        Ok(Self { file, name, paths: Some((partial, path)), is_private: true })
+    }
+
+    /// Opens a file without a name, which vanishes with this process.
+    pub(super) fn temporary() -> Result<Self, Failure> {
+        let name = format!("a temporary file in {} (TMPDIR)", std::env::temp_dir().display());
+        let fail = |error| Failure::new(format!("cannot write to {name}: {error}"));
+        let file = tempfile::tempfile().map_err(fail)?;
+        Ok(Self { file, name, paths: None, is_private: true })
     }
 
     pub(super) fn name(&self) -> &str {
@@ -72,7 +82,7 @@ impl Destination {
 
     /// Discards what was written. Returns false if a reader may already have it.
     pub(super) fn clear(&self) -> Result<bool, Failure> {
-        if self.paths.is_none() {
+        if !self.is_private {
             return Ok(false);
         }
         let cleared = self.file.set_len(0).and_then(|()| (&self.file).rewind());

@@ -47,7 +47,7 @@ pub(crate) struct Export {
     /// Queues to export [default: all]
     #[arg(value_name = "QUEUE")]
     queues: Vec<QueueName>,
-    /// Backup, - for a backup on stdin, or data directory of a stopped node [default: the cluster]
+    /// Backup, - for a backup on stdin, s3:// URL, or data directory of a stopped node [default: the cluster]
     #[arg(long, value_name = "PATH")]
     from: Option<PathBuf>,
     /// File to write [default: stdout]

@@ -18,12 +18,13 @@ use crate::output::{self, Output, Table};
 #[command(after_help = "Examples:
   ferry inspect monday.ferry
   age -d -i key.txt monday.ferry.age | ferry inspect -
+  ferry inspect s3://backups/production/
   ferry inspect /var/lib/ferry
 
 Nothing is changed. The tasks are loaded into memory without their payloads, as a restore does.
 The log of a data directory is applied to a copy in TMPDIR.")]
 pub(crate) struct Inspect {
-    /// Backup, - for a backup on stdin, or data directory
+    /// Backup, - for a backup on stdin, s3:// URL of a backup or its folder, or data directory
     #[arg(value_name = "PATH")]
     source: PathBuf,
     #[command(flatten)]
@@ -35,7 +36,7 @@ pub(crate) struct Inspect {
 pub(super) struct Report {
     /// `backup` or `directory`.
     kind: &'static str,
-    cluster: String,
+    pub(super) cluster: String,
     pub(super) node: NodeId,
     pub(super) time: Time,
     pub(super) index: LogIndex,

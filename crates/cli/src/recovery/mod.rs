@@ -1,13 +1,16 @@
 //! Backups, restores, exports and imports.
 //!
 //! `backup` and `import` need a running cluster. `restore`, `recover` and `inspect` need none, and
-//! `export` reads from either. `source` and `destination` open what the user names.
+//! `export` reads from either. `source` and `destination` open what the user names,
+//! which `bucket` does for S3. `series` names and expires the backups in a folder there.
 
 mod backup;
+mod bucket;
 mod destination;
 mod export;
 mod inspect;
 mod restore;
+mod series;
 mod source;
 mod transfer;
 
@@ -25,6 +28,9 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use crate::failure::Failure;
 use crate::interrupts::Interrupts;
 use crate::output::counted;
+
+/// Template of the progress of a transfer whose size is known.
+const BYTES_BAR: &str = "{spinner} {bar:30} {bytes} of {total_bytes}";
 
 impl From<OfflineError> for Failure {
     fn from(error: OfflineError) -> Self {

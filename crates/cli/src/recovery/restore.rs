@@ -24,11 +24,12 @@ const NAMES_MAX: usize = 20;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   ferry restore monday.ferry --config /etc/ferry/ferry.toml --paused
+  ferry restore s3://backups/production/ --config /etc/ferry/ferry.toml --paused
   age -d -i key.txt monday.ferry.age | ferry restore - --config /etc/ferry/ferry.toml
 
 Run this on one node. Start that node first, and then the other members with empty data directories.")]
 pub(crate) struct Restore {
-    /// Backup, or - for stdin
+    /// Backup, - for stdin, or s3:// URL of a backup or of a folder, whose newest backup is used
     file: PathBuf,
     #[command(flatten)]
     node: NewNodeFlags,

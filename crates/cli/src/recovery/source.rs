@@ -6,7 +6,8 @@ use clap::Args;
 use ferry_server::offline::{About, NodeOptions, Source, rejected_entry};
 use tempfile::TempDir;
 
-use super::progress_bar;
+use super::bucket::{self, Download};
+use super::{BYTES_BAR, progress_bar};
 use crate::failure::Failure;
 use crate::input::Input;
 
@@ -23,11 +24,16 @@ pub(super) struct NodeFlags {
 
 /// Opens a backup, and shows the progress while it is read.
 pub(super) fn backup(path: &Path) -> Result<Source<'static>, Failure> {
+    if let Some(url) = bucket::url(path) {
+        let (download, name, bytes) = Download::begin(url)?;
+        return Ok(Source::backup(
+            progress_bar(Some(bytes), BYTES_BAR).wrap_read(download),
+            &name,
+        )?);
+    }
     let Input { file, name, .. } = Input::open_data(path)?;
     let bar = match file.metadata().ok().filter(|metadata| metadata.is_file()) {
-        Some(metadata) => {
-            progress_bar(Some(metadata.len()), "{spinner} {bar:30} {bytes} of {total_bytes}")
-        }
+        Some(metadata) => progress_bar(Some(metadata.len()), BYTES_BAR),
         None => progress_bar(None, "{spinner} {bytes}"),
     };
     Ok(Source::backup(bar.wrap_read(file), &name)?)

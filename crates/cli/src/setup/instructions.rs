@@ -18,6 +18,7 @@ pub(super) fn print_start(cluster: &Cluster) {
             if cluster.nodes().len() != REPLICAS {
                 eprintln!("  {}", stateful_set.scale(hosts(cluster)));
             }
+            eprintln!("To use Helm instead, see docs/operate/kubernetes.md.");
             eprintln!("\nWhen the pods are ready, use the cluster from this machine:");
             eprintln!("  {}", stateful_set.port_forward());
         }

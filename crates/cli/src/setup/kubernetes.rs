@@ -1,4 +1,4 @@
-//! Nodes that are the pods of a `StatefulSet`. The names follow `deploy/kubernetes`: the set `ferry`
+//! Nodes that are the pods of a `StatefulSet`. The names follow `deploy/chart`: the set `ferry`
 //! has the Service `ferry` for clients, and the headless Service and the Secret `ferry-nodes`.
 
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
 //! A program with the additions of release 0.3.0.
 
 use ferry_client::api::routes::{self, Route};
-use ferry_client::api::{Code, MoveList, MoveStatus};
+use ferry_client::api::{ApiKeyDocument, ApiKeySettings, Code, MoveList, MoveStatus};
 use ferry_client::api::{RecordList, Settled, StartOver, TaskDocument, TypeList, TypesQuery};
 use ferry_client::tasks::{AppBuilder, Options, RecordedRun, StepRetry};
 use ferry_client::types::{LeaseId, QueueName, TaskId, Timestamp};
@@ -15,7 +15,12 @@ constants! {
     }
 }
 
+structs_with_default! {
+    ApiKeySettings { backup: bool }
+}
+
 fields! {
+    ApiKeyDocument { backup: bool }
     RecordedRun { name: String, occurrence: u32, value: serde_json::Value }
     MoveList { moves: Vec<MoveStatus> }
     MoveStatus {
@@ -33,6 +38,7 @@ methods! {
     }
     Client { watch(&Client, TaskId) -> Watch; types(&Client, &TypesQuery) -> Request<TypeList>; }
     Options { on_cancel(Options, bool) -> Options; }
+    Route { is_for_backups(&Route) -> bool; describe_access(&Route) -> String; }
     Client { format_level(&Client) -> Option<u32>; }
     Builder { share_options(Builder, bool) -> Builder; }
     StepRetry { new() -> StepRetry; attempts(StepRetry, u32) -> StepRetry; }

@@ -42,6 +42,9 @@ pub struct ApiKeySettings {
     /// Up to two keys for signed requests, newest first.
     #[prost(message, repeated, tag = "8")]
     pub signing_keys: Vec<SigningKey>,
+    /// True to allow taking backups.
+    #[prost(bool, tag = "9")]
+    pub backup: bool,
 }
 
 /// A secret that nodes store as it is, because they need it to verify signatures.

@@ -21,7 +21,7 @@ impl Command {
 
     /// Removes the parts of new records that need [`Feature::RecordDetails`], unless `level` returns
     /// one that has it. A record that makes others void keeps them, because older nodes would ignore it.
-    /// Likewise removes the output of reports.
+    /// Also removes the output of reports.
     pub fn fit_records_to(&mut self, level: impl Fn() -> u32) {
         let fit = |record: &mut Record| {
             if has_details(record)
@@ -98,6 +98,7 @@ impl Command {
             {
                 Some(Feature::DurableFilters)
             }
+            Self::PutApiKey(put) if put.settings.backup => Some(Feature::BackupKeys),
             Self::Dequeue(dequeue) if dequeue.ahead => Some(Feature::LeasesAhead),
             Self::Dequeue(Dequeue { settle: items, .. }) | Self::Settle(Settle { items })
                 if items.iter().any(reports_start) =>

@@ -23,8 +23,14 @@ fn settings() -> ApiKeySettings {
         manage: queues("m"),
         read: queues("r"),
         admin: true,
-        signing_keys: Vec::new(),
+        ..ApiKeySettings::default()
     }
+}
+
+pub(super) fn check(golden: &mut crate::Golden) {
+    let settings = ApiKeySettings { backup: true, ..ApiKeySettings::default() };
+    let put = Command::PutApiKey(Box::new(PutApiKey { api_key: "a".into(), settings }));
+    golden.check(("command-put-api-key-backup", super::entry(put)));
 }
 
 fn audit() -> Audit {

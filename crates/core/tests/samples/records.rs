@@ -17,6 +17,7 @@ const WAKE: Wake = Wake { signals: 11, outcomes: 12 };
 pub(crate) fn check(golden: &mut crate::Golden) {
     super::decisions::check(golden);
     super::output::check(golden);
+    super::api_keys::check(golden);
     check_commands(golden);
     check_lives(golden);
     let durable = Durable {

@@ -23,7 +23,7 @@ pub(super) fn put(words: &mut Words) -> PutApiKey {
         read: queues("read"),
         expires_at_ms: words.duration("expires"),
         admin: words.flag("admin"),
-        signing_keys: Vec::new(),
+        ..ApiKeySettings::default()
     };
     PutApiKey { api_key, settings }
 }

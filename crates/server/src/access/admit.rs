@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::Grants;
 use crate::config::Digest;
-use crate::request::{self, Caller};
+use crate::request::{self, Caller, Needs};
 use crate::response::ApiError;
 use crate::state::{ProcessState, Services};
 
@@ -18,9 +18,9 @@ use crate::state::{ProcessState, Services};
 pub(crate) async fn admit(
     process: &ProcessState,
     headers: &HeaderMap,
-    access: Access,
+    needs: Needs,
 ) -> Result<Caller, ApiError> {
-    if access == Access::Open {
+    if needs == Access::Open.into() {
         return Ok(Caller::Anonymous);
     }
     let Some(authorization) = headers.get(AUTHORIZATION) else {
@@ -32,7 +32,7 @@ pub(crate) async fn admit(
         return Ok(Caller::Operator);
     }
     let services = process.services(request::timeout(headers)?).await?;
-    let find = || find(&services.replica, &digest, access);
+    let find = || find(&services.replica, &digest, needs);
     if let Ok(caller) = find() {
         return Ok(caller);
     }
@@ -73,11 +73,11 @@ pub(super) fn secret_digest(authorization: &HeaderValue) -> Option<Digest> {
     scheme.eq_ignore_ascii_case(SCHEME).then(|| Sha256::digest(secret).into())
 }
 
-fn find(replica: &Replica, digest: &Digest, access: Access) -> Result<Caller, ApiError> {
+fn find(replica: &Replica, digest: &Digest, needs: Needs) -> Result<Caller, ApiError> {
     let now = replica.real_now();
     replica.view(|_, machine| {
         let api_key = machine.api_key_with_secret(digest);
-        Grants::of(api_key, now)?.check_route(access)?;
+        Grants::of(api_key, now)?.check_route(needs)?;
         let name = api_key.and_then(|api_key| api_key.name.parse().ok());
         name.map(Caller::ApiKey).ok_or_else(ApiError::unauthorized)
     })

@@ -1,10 +1,12 @@
+use std::fmt::Display;
+
 use ferry_api::routes::Access;
 use ferry_api::{Code, Permissions};
 use ferry_core::command::TaskFilter;
 use ferry_core::{ApiKeyView, Death, Machine, WorkerView};
 use ferry_types::{Permission, TaskId, Timestamp};
 
-use crate::request::Caller;
+use crate::request::{Caller, Needs};
 use crate::response::ApiError;
 
 /// The permissions of a caller in the current state.
@@ -51,8 +53,13 @@ impl<'a> Grants<'a> {
     }
 
     /// Rejects a caller that cannot use a route for any queue.
-    pub(crate) fn check_route(&self, access: Access) -> Result<(), ApiError> {
+    pub(crate) fn check_route(&self, needs: impl Into<Needs>) -> Result<(), ApiError> {
         let Some(api_key) = &self.api_key else { return Ok(()) };
+        let access = match needs.into() {
+            Needs::Access(access) => access,
+            Needs::Backup if api_key.settings.backup => return Ok(()),
+            Needs::Backup => return Err(self.forbidden("backup", "")),
+        };
         let (is_allowed, permission, queues) = match access {
             Access::Open
             | Access::AnyKey
@@ -158,7 +165,7 @@ impl<'a> Grants<'a> {
         self.owns(worker) || !queues.is_empty() && queues.iter().all(may_read)
     }
 
-    fn forbidden(&self, permission: Permission, queues: &str) -> ApiError {
+    fn forbidden(&self, permission: impl Display, queues: &str) -> ApiError {
         let name = self.api_key.map_or("", |api_key| api_key.name);
         let detail = format!("the API key {name} lacks the permission {permission}{queues}");
         ApiError::new(Code::Forbidden, detail)

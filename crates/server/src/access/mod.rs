@@ -45,7 +45,7 @@ pub(crate) fn view<T>(
     let now = replica.now();
     replica.view(|index, machine| {
         let grants = Grants::find(machine, &request.caller, now)?;
-        grants.check_route(request.access)?;
+        grants.check_route(request.needs)?;
         if machine.is_unloaded() {
             return Err(ApiError::loading_snapshot());
         }

@@ -306,6 +306,8 @@ async fn check_permissions(checked: &[Route]) {
         node.create_key(&name, settings).await;
         keys.push((Some(permission), name));
     }
+    node.create_key("backup", json!({ "backup": true })).await;
+    keys.push((None, "backup".to_owned()));
     let mut wrong = Vec::new();
     let mut count = 0;
     for &route in checked {
@@ -321,7 +323,12 @@ async fn check_permissions(checked: &[Route]) {
                 if let Some(outcome) = first_status("settled").or(first_status("results")) {
                     status = u16::try_from(outcome).expect("a status is small");
                 }
-                let expected = expected(route, *granted, target.queue);
+                let expected = match route {
+                    routes::GET_BACKUP | routes::RECORD_BACKUP if secret == "backup" => {
+                        Expected::Allowed
+                    }
+                    _ => expected(route, *granted, target.queue),
+                };
                 // An administrator can get 404 for what really does not exist.
                 let may_be_missing = *granted == Some(Permission::Admin) || target.queue == "gone";
                 let is_right = match expected {

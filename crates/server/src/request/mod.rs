@@ -8,6 +8,7 @@ mod caller;
 mod forwarded_headers;
 mod json;
 mod key;
+mod needs;
 pub(crate) mod negotiation;
 #[cfg(test)]
 mod openapi_tests;
@@ -25,7 +26,7 @@ use std::time::Duration;
 use axum::extract::Request;
 use bytes::Bytes;
 use ferry_api::headers as names;
-use ferry_api::routes::{self, Access};
+use ferry_api::routes;
 use ferry_api::{InvalidField, payload_check};
 use ferry_types::{IdempotencyKey, limits};
 use hyper::header::HeaderName;
@@ -42,6 +43,7 @@ pub(crate) use caller::{Admitted, Caller};
 pub(crate) use forwarded_headers::{ForwardedByNode, ForwardedHeaders};
 pub(crate) use json::{merge as merge_json, parse as parse_json};
 pub(crate) use key::{RequestKey, StoredKey};
+pub(crate) use needs::Needs;
 pub(crate) use page::Page;
 pub(crate) use path_param::PathParam;
 pub(crate) use query::{NAME_GRAMMAR, Query};
@@ -71,7 +73,7 @@ pub(crate) struct ApiRequest {
     pub(crate) key: RequestKey,
     pub(crate) caller: Caller,
     /// The permission that the route needs.
-    pub(crate) access: Access,
+    pub(crate) needs: Needs,
     /// Present if another node forwarded the request.
     pub(crate) forwarded: Option<ForwardedHeaders>,
     /// False if the client sent `forward=false`.
@@ -87,7 +89,7 @@ impl ApiRequest {
     pub(crate) async fn read(
         request: Request,
         caller: Caller,
-        access: Access,
+        needs: Needs,
         memory: &BodyMemory,
     ) -> Result<Self, ApiError> {
         let received_at = Instant::now();
@@ -125,7 +127,7 @@ impl ApiRequest {
             query,
             key,
             caller,
-            access,
+            needs,
             forwarded,
             may_forward,
             received_at,

@@ -12,12 +12,14 @@ use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::handler::Handler;
 use axum::routing::{MethodFilter, on};
 use ferry_api::openapi::query_parameters;
-use ferry_api::routes::{Access, Method, Route};
+use ferry_api::routes::{Method, Route};
 use hyper::http::Extensions;
 use hyper::http::request::Parts;
 
 use crate::access;
-use crate::request::{self, Admitted, ApiRequest, Caller, ForwardedByNode, LocalRequest, Query};
+use crate::request::{
+    self, Admitted, ApiRequest, Caller, ForwardedByNode, LocalRequest, Needs, Query,
+};
 use crate::response::ApiError;
 use crate::state::{ProcessState, Services};
 
@@ -38,7 +40,7 @@ impl Register for Router<State> {
             Method::Patch => MethodFilter::PATCH,
             Method::Delete => MethodFilter::DELETE,
         };
-        let rules = RouteRules { access: route.access, parameters: query_parameters(route) };
+        let rules = RouteRules { needs: route.into(), parameters: query_parameters(route) };
         self.route(route.path, on(method, RouteHandler { rules, handler }))
     }
 }
@@ -46,7 +48,7 @@ impl Register for Router<State> {
 /// The conditions for the requests to a route.
 #[derive(Clone, Copy)]
 struct RouteRules {
-    access: Access,
+    needs: Needs,
     /// Names of the query parameters that the route accepts.
     parameters: &'static [&'static str],
 }
@@ -63,9 +65,9 @@ impl RouteRules {
         let caller = match (extensions.get::<ForwardedByNode>(), extensions.get::<Admitted>()) {
             (Some(_), _) => Caller::from_node(request.headers())?,
             (None, Some(admitted)) => admitted.caller.clone(),
-            (None, None) => access::admit(process, request.headers(), self.access).await?,
+            (None, None) => access::admit(process, request.headers(), self.needs).await?,
         };
-        let request = ApiRequest::read(request, caller, self.access, &process.body_memory).await?;
+        let request = ApiRequest::read(request, caller, self.needs, &process.body_memory).await?;
         request.query.allow(self.parameters)?;
         Ok(request)
     }
@@ -108,7 +110,7 @@ impl FromRequestParts<State> for LocalRequest {
 
     async fn from_request_parts(parts: &mut Parts, process: &State) -> Result<Self, ApiError> {
         let rules = RouteRules::of(&parts.extensions);
-        access::admit(process, &parts.headers, rules.access).await?;
+        access::admit(process, &parts.headers, rules.needs).await?;
         let query = Query::parse(parts.uri.query().unwrap_or(""))?;
         query.allow(rules.parameters)?;
         Ok(Self { headers: parts.headers.clone(), query })

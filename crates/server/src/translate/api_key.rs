@@ -42,6 +42,7 @@ pub(crate) fn api_key_settings(
         manage: names(settings.manage),
         read: names(settings.read),
         admin: settings.admin,
+        backup: settings.backup,
         signing_keys,
     })
 }
@@ -66,6 +67,7 @@ pub(crate) fn api_key_document_after_write(
         manage: patterns(&settings.manage),
         read: patterns(&settings.read),
         admin: settings.admin,
+        backup: settings.backup,
         signing_key_ids: settings.signing_keys.iter().map(|key| key.id.clone()).collect(),
     }
 }

@@ -53,6 +53,10 @@ impl Example<'_> {
                 let settings = json!({"secret_sha256": ["b".repeat(64)], "signing_keys": [key]});
                 self.put("api-keys/*", settings).await;
             }
+            "BackupKeys" => {
+                self.put("api-keys/*", json!({"secret_sha256": ["c".repeat(64)], "backup": true}))
+                    .await;
+            }
             "Annotations" => {
                 let settings = json!({"annotations": {"owner": "shop"}, "assign": "least_loaded"});
                 self.put("queues/*", settings).await;

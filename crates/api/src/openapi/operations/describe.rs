@@ -28,10 +28,9 @@ impl Operation {
             "parameters": parameters,
             "responses": self.describe_responses(schemas),
         });
-        let access = self.route.access;
         value["description"] =
-            format!("{details} {}", access.describe(self.route.path)).trim_start().into();
-        if access == Access::Open {
+            format!("{details} {}", self.route.describe_access()).trim_start().into();
+        if self.route.access == Access::Open {
             value["security"] = json!([]);
         }
         if let Some(Body { is_required, schema, example }) = &self.body {

@@ -46,6 +46,6 @@ async fn serve_write(
     request: Request,
 ) -> Result<Response, Exit> {
     let services = process.services(request::timeout(request.headers())?).await?;
-    let rules = RouteRules { access: route.access, parameters: USUAL_PARAMETERS };
+    let rules = RouteRules { needs: route.into(), parameters: USUAL_PARAMETERS };
     write.serve(services, &rules.read(request, &process).await?).await
 }
