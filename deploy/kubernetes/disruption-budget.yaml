@@ -1,3 +1,4 @@
+# Rendered from deploy/chart by scripts/manifests. Change your own copy as you need.
 # Lets the drain of machines take down one node at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget

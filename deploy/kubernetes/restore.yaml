@@ -1,27 +1,43 @@
+# Rendered from deploy/chart by scripts/manifests. Change your own copy as you need.
+# Not part of kustomization.yaml. Enter the image that you have entered there.
 # Gives `ferry restore` the volume and the configuration of ferry-0, while the nodes are stopped.
-# kustomization.yaml does not include this file. docs/operate/kubernetes.md has the steps.
+# docs/operate/kubernetes-backups.md has the steps.
 apiVersion: v1
 kind: Pod
 metadata:
   name: restore
+  labels:
+    app.kubernetes.io/name: "ferry-restore"
+    app.kubernetes.io/part-of: ferry
 spec:
   automountServiceAccountToken: false
-  terminationGracePeriodSeconds: 1
+  enableServiceLinks: false
   securityContext:
     runAsNonRoot: true
     runAsUser: 10001
     runAsGroup: 10001
     fsGroup: 10001
+    fsGroupChangePolicy: OnRootMismatch
     seccompProfile: { type: RuntimeDefault }
+  terminationGracePeriodSeconds: 1
   containers:
     - name: restore
-      # Set this to the image in kustomization.yaml.
-      image: registry.example.com/ferry:1
-      command: [sleep, "86400"]
+      image: "registry.example.com/ferry:1"
+      imagePullPolicy: IfNotPresent
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
         capabilities: { drop: [ALL] }
+      # `kubectl describe pod` then shows why the container has stopped.
+      terminationMessagePolicy: FallbackToLogsOnError
+      command: [sleep, "86400"]
+      # Lets the volume bind to a machine that has room for the node.
+      resources:
+        limits:
+          memory: 2Gi
+        requests:
+          cpu: "1"
+          memory: 2Gi
       volumeMounts:
         - { name: data, mountPath: /var/lib/ferry }
         - { name: nodes, mountPath: /etc/ferry, readOnly: true }

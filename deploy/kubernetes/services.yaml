@@ -1,3 +1,4 @@
+# Rendered from deploy/chart by scripts/manifests. Change your own copy as you need.
 # For clients: https://ferry.ferry.svc:7101 leads to a node that is ready.
 apiVersion: v1
 kind: Service

@@ -1,3 +1,4 @@
+# Rendered from deploy/chart by scripts/manifests. Change your own copy as you need.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -12,11 +13,11 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: ferry
+        app.kubernetes.io/name: "ferry"
+        app.kubernetes.io/part-of: ferry
     spec:
       automountServiceAccountToken: false
-      # Covers the preStop hook, and the 20 seconds that a node may need to finish its requests and close.
-      terminationGracePeriodSeconds: 60
+      enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -24,6 +25,8 @@ spec:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
+      # Covers the preStop hook, and the 20 seconds that a node may need to finish its requests and close.
+      terminationGracePeriodSeconds: 60
       affinity:
         podAntiAffinity:
           # To try Ferry with fewer machines than pods, delete this rule.
@@ -42,6 +45,12 @@ spec:
       containers:
         - name: ferry
           image: ferry
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          # `kubectl describe pod` then shows why the container has stopped.
+          terminationMessagePolicy: FallbackToLogsOnError
           args:
             - serve
             - --config=/etc/ferry/$(POD).ferry.toml
@@ -80,14 +89,11 @@ spec:
               sleep: { seconds: 30 }
           # Near its memory limit, a node rejects new tasks. A CPU limit would delay heartbeats.
           resources:
-            requests: { cpu: "1", memory: 2Gi }
-            limits: { memory: 2Gi }
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
-          # `kubectl describe pod` then shows why a node has stopped.
-          terminationMessagePolicy: FallbackToLogsOnError
+            limits:
+              memory: 2Gi
+            requests:
+              cpu: "1"
+              memory: 2Gi
           volumeMounts:
             - { name: data, mountPath: /var/lib/ferry }
             # With a subPath, renewed certificates would not reach the node.

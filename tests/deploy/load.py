@@ -13,11 +13,10 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from containers import PATIENCE, wait_for
+from sandbox import FERRY, PATIENCE, wait_for
 
-FERRY = os.environ.get("FERRY_BIN", "ferry")
 # The default of 5 seconds would make the tests depend on the speed of the machine.
-TIMEOUT = os.environ.get("FERRY_LOAD_TIMEOUT", "30s")
+TIMEOUT = os.environ.get("FERRY_LOAD_TIMEOUT", "60s")
 PLAIN = "plain"
 
 

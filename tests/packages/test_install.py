@@ -1,10 +1,12 @@
 """Follows docs/operate/install.md on a clean Debian."""
 
+import os
 import re
 import subprocess
 import sys
 import time
 
+from bucket import Bucket
 from machine import commands, until
 from postgres_in_network import PostgresInNetwork
 
@@ -55,6 +57,22 @@ def back_up_with_the_timer(machine):
     machine.run(CLIENT + commands("recovery.md", "Every hour"))
     assert "mail" in machine.run("ferry inspect /var/lib/private/ferry-backup/*.ferry")
     assert machine.run("systemctl is-active ferry-backup.timer") == "active"
+
+
+def back_up_to_s3(machine, folder):
+    """The same timer keeps one backup in a bucket, and loses none while the bucket refuses uploads."""
+    with Bucket(folder, prefix=machine.in_network) as bucket:
+        (machine.root / "dist/s3.env").write_text(bucket.env_file())
+        machine.run(CLIENT + commands("s3.md", "Every hour with systemd").replace("=48", "=1"))
+        (first,) = bucket.names("production")
+        machine.run("systemctl start ferry-backup.service")
+        (second,) = bucket.names("production")
+        assert second != first
+        machine.run("sed -i s/=writer/=reader/ /etc/ferry-backup/environment")
+        assert not machine.succeeds("systemctl start ferry-backup.service")
+        until("the message", lambda: "cannot upload" in machine.run("journalctl -u ferry-backup"))
+        assert bucket.names("production") == [second]
+        machine.run("systemctl stop ferry-backup.service")
 
 
 def relay_and_push_a_task(machine):
@@ -109,11 +127,13 @@ def test_the_wheels_give_a_cluster_and_the_fixture(machine, packages, capsys):
     assert "1 passed" in machine.run("PYTHONPATH=/lib2 python3 -m pytest test_double.py")
 
 
-def test_the_tarball_gives_a_cluster_with_backups_and_a_disk_of_its_own(machine):
+def test_the_tarball_gives_a_cluster_with_backups_and_a_disk_of_its_own(machine, tmp_path):
     install(machine, "Tarball")
     start_cluster(machine)
     finish_a_task(machine, CLIENT)
     back_up_with_the_timer(machine)
+    if os.environ.get("FERRY_WEED"):
+        back_up_to_s3(machine, tmp_path / "bucket")
 
     # The data moves to a disk that is missing for more starts than systemd allows by default.
     drop_in = machine.root / "etc/systemd/system/ferry.service.d/override.conf"

@@ -1,0 +1,144 @@
+"""`ferry backup` and its readers, with an S3 server."""
+
+import os
+import re
+import signal
+import socket
+import socketserver
+import subprocess
+import threading
+
+import httpx
+import pytest
+
+from cluster import Cluster
+from sandbox import FERRY, HOST, wait_for
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(nodes=1) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def shell(terminal, bucket, cluster):
+    """Has a key that may only take backups in `$KEY`."""
+    terminal.env |= bucket.env() | {"FERRY_SERVER": cluster.url(1)}
+    terminal.run(f"ferry api-keys create k{id(terminal)} --backup > backup.key")
+    terminal.env["KEY"] = "--api-key-file backup.key"
+    return terminal
+
+
+def last_backup(cluster):
+    metrics = httpx.get(f"{cluster.url(1)}/metrics").text
+    return float(re.search(r"(?m)^ferry_last_backup_at_seconds (\S+)", metrics)[1])
+
+
+def test_a_folder_keeps_the_newest_backups_and_gives_the_last_one(shell, bucket, cluster):
+    shell.run("ferry enqueue mail first")
+    assert "backup of cluster" in shell.follow("s3.md", "Add a backup to a folder")
+    shell.run("ferry backup $KEY s3://backups/kept/monday.ferry")
+    taken = []
+    for _ in range(4):
+        shell.run("ferry enqueue mail more && ferry backup $KEY s3://backups/kept --keep 2")
+        taken.append(re.findall(r"to s3://backups/kept/(\S+):", shell.messages)[-1])
+        assert bucket.names("kept") == sorted([*taken[-2:], "monday.ferry"])
+    assert last_backup(cluster) > 0
+    for url in ["kept", "kept/", f"kept/{taken[-1]}"]:
+        assert shell.json(f"ferry inspect s3://backups/{url} --json")["tasks"] == 5
+    assert shell.run("ferry export mail --from s3://backups/kept/monday.ferry").count("first") == 1
+    assert "lacks the permission" in shell.refused("ferry $KEY enqueue mail 1")
+    assert "lacks the permission" in shell.refused("ferry $KEY tasks show t1 || ferry $KEY audit")
+
+    shell.env |= bucket.env("uploader")
+    shell.run("ferry backup $KEY s3://backups/kept/ --keep all")
+    assert "cannot delete old" in shell.refused("ferry backup $KEY s3://backups/kept/ --keep 1")
+    assert len(bucket.names("kept")) == 5
+
+
+def test_an_empty_cluster_does_not_replace_the_backups_of_a_lost_one(shell, bucket):
+    shell.run("for n in {1..20}; do ferry enqueue lost $n; done")
+    shell.run("ferry backup s3://backups/shared/ --keep 1")
+    (good,) = bucket.names("shared")
+    with Cluster(nodes=1) as empty:
+
+        def has_a_later_time():
+            shell.run(f"ferry backup --server {empty.url(1)} s3://backups/shared/ --keep 1")
+            return bucket.names("shared")[-1][:18] > good[:18]
+
+        wait_for("a later backup", has_a_later_time)
+    assert bucket.names("shared")[0] == good and len(bucket.names("shared")) == 2
+    message = shell.refused("ferry inspect s3://backups/shared/")
+    assert good in message and "different clusters" in message
+
+
+@pytest.mark.parametrize(
+    ("command", "message"),
+    [
+        ("ferry backup s3://backups/production/", "is a folder; add --keep"),
+        ("ferry backup folder/ --keep 2", "--keep needs a folder in S3"),
+        ("ferry backup s3://backups/a --keep 0", "a number from 1, or all"),
+        ("ferry backup s3:///a", "must begin with a bucket"),
+        ("ferry backup s3://backups/a/../b", "cannot use s3://backups/a/../b"),
+        ("AWS_ENDPOINT_URL=host:1 ferry backup s3://backups/a", "must begin with https://"),
+        ("unset AWS_ACCESS_KEY_ID; ferry backup s3://backups/a", "set AWS_ACCESS_KEY_ID"),
+        ("AWS_SECRET_ACCESS_KEY=wrong ferry backup s3://backups/a", "SignatureDoesNotMatch"),
+        ("TMPDIR=/none ferry backup s3://backups/a", "(TMPDIR)"),
+        ("ferry inspect s3://backups/nothing/", "there is no backup at"),
+        ("ferry inspect s3://backups/ready", "not a backup"),
+    ],
+)
+def test_a_mistake_gets_a_clear_error(shell, command, message):
+    assert message in shell.refused(command)
+
+
+class Relay(socketserver.BaseRequestHandler):
+    """Passes bytes to the bucket, but cuts each connection after `server.limit` bytes."""
+
+    def handle(self):
+        with socket.create_connection((HOST, 8333)) as bucket:
+            threading.Thread(target=self.copy, args=[bucket, self.request], daemon=True).start()
+            self.copy(self.request, bucket)
+
+    def copy(self, source, target):
+        passed = 0
+        try:
+            while (data := source.recv(1 << 16)) and (
+                passed := passed + len(data)
+            ) < self.server.limit:
+                target.sendall(data)
+            if data:
+                self.server.has_cut.set()
+            target.shutdown(socket.SHUT_RDWR)
+            source.shutdown(socket.SHUT_RDWR)
+        except OSError:
+            pass
+
+
+def test_an_upload_in_parts_that_fails_changes_nothing(shell, bucket):
+    with Cluster(nodes=1) as cluster, socketserver.ThreadingTCPServer((HOST, 0), Relay) as relay:
+        relay.daemon_threads, relay.limit, relay.has_cut = True, 5 << 20, threading.Event()
+        threading.Thread(target=relay.serve_forever, daemon=True).start()
+        for _ in range(40):
+            task = {"payload": os.urandom(250_000).hex()}
+            httpx.post(
+                f"{cluster.url(1)}/v1/queues/large/tasks", json=task, timeout=60
+            ).raise_for_status()
+        shell.env["FERRY_SERVER"] = cluster.url(1)
+        backup = "backup s3://backups/large/ --keep 1"
+        digest = shell.json(f"ferry {backup} --json")["digest"]
+        before = bucket.names("large"), last_backup(cluster)
+
+        shell.env["AWS_ENDPOINT_URL"] = f"http://{HOST}:{relay.server_address[1]}"
+        assert "cannot upload" in shell.refused(f"ferry {backup}")
+        relay.has_cut.clear()
+        with subprocess.Popen([FERRY, *backup.split()], env=shell.env) as interrupted:
+            assert relay.has_cut.wait(120)
+            interrupted.send_signal(signal.SIGTERM)
+        assert interrupted.returncode == 1
+        assert (bucket.names("large"), last_backup(cluster)) == before
+        assert "<Upload>" not in bucket.request("GET", "?uploads=")
+        # A download continues where it was cut.
+        assert shell.json("ferry inspect s3://backups/large/ --json")["digest"] == digest
+        relay.shutdown()
