@@ -55,7 +55,8 @@ def start_control_plane():
         --token-auth-file {HOME}/tokens --authorization-mode RBAC \
         --service-account-issuer test --service-account-key-file {HOME}/accounts.key \
         --service-account-signing-key-file {HOME}/accounts.key \
-        --kubelet-preferred-address-types InternalIP --feature-gates SizeBasedListCostEstimate=false""",
+        --kubelet-preferred-address-types InternalIP \
+        --feature-gates SizeBasedListCostEstimate=false""",
     )
     wait_for("the API server", lambda: succeeds("kubectl get --raw /readyz"))
     options = f"--kubeconfig {KUBECONFIG} --leader-elect=false --secure-port 0"

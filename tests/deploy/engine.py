@@ -60,7 +60,7 @@ def serve():
 
 
 def build(tag, ferry, tarball=None):
-    """Builds the last stage of the Dockerfile. The first needs a base image, so its last step runs here."""
+    """Builds the last stage. The first needs a base image, so only its last step runs, here."""
     stage = FOLDER / f"stage-{tag.replace('/', '-')}"
     (stage / "out").mkdir(parents=True)
     name = "ferry-0.0.0-linux-test"

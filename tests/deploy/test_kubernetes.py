@@ -66,7 +66,8 @@ def test_helm_installs_a_cluster_with_backups_that_loses_only_one_node_to_evicti
 
     # The level `restricted` only warns of templates, and refuses their pods later.
     accept("keda.sh", "TriggerAuthentication/v1alpha1", "ScaledObject/v1alpha1")
-    check = "kubectl -n ferry apply --dry-run=server --server-side --force-conflicts --warnings-as-errors"
+    check = "kubectl -n ferry apply --server-side --force-conflicts"
+    check += " --dry-run=server --warnings-as-errors"
     files = "{backup,bridges,restore,workers}.yaml"
     operator.run(f"{check} -k deploy/kubernetes; {check} --filename=deploy/kubernetes/{files}")
 
@@ -122,9 +123,7 @@ def test_a_task_between_two_steps_ends_after_the_loss_of_all_volumes(operator, b
     assert (operator.folder / "effects").read_text() == "charged\nshipped\n"
 
     # The schedule goes on, and a later upgrade keeps the volume that the restore has made.
-    operator.run(
-        f"echo '{{backup: {{schedule: \"* * * * *\", keep: 1}}}}' > more.yaml; {UPGRADE} -f more.yaml"
-    )
+    operator.run(f"{UPGRADE} --set 'backup.schedule=* * * * *,backup.keep=1'")
     before = bucket.names("production")
     wait_for("a backup", lambda: set(before).isdisjoint(bucket.names("production")))
     assert [it["metadata"].get("deletionTimestamp") for it in get("pvc")["items"]] == [None] * 3

@@ -20,7 +20,7 @@ pytestmark = repetition
 
 
 def metrics():
-    """Returns the value and the target of each trigger, read as KEDA's scaler `metrics-api` does."""
+    """Returns the value and the target of each trigger, read as KEDA's `metrics-api` does."""
     given = {}
     for it in get("triggerauthentication mail-workers")["spec"]["secretTargetRef"]:
         given[it["parameter"]] = base64.b64decode(

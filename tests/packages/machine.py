@@ -1,5 +1,6 @@
 """Boots a copy of a clean Debian with systemd, in namespaces of its own and without a network."""
 
+import contextlib
 import re
 import shutil
 import subprocess
@@ -47,7 +48,7 @@ class Machine:
     def wait_for_boot(self) -> None:
         """Returns when systemd has started all units."""
         until("systemd", self._find_init)
-        # On a busy host, a unit of Debian can miss its time limit. Tests check the units that they use.
+        # On a busy host, a unit of Debian can miss its time limit. Tests check their own units.
         state = "systemctl is-system-running --wait"
         until("the boot", lambda: self._run(state).stdout.strip() in ["running", "degraded"])
 
@@ -76,9 +77,10 @@ class Machine:
         assert self._process.poll() is None, "systemd-nspawn has failed"
         pid = self._process.pid
         for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split():
-            # The first child only sets the machine up.
-            if Path(f"/proc/{child}/root/dist").exists():
-                self._init = child
+            # The first child only sets the machine up, and has its files too before it ends.
+            with contextlib.suppress(OSError):
+                if Path(f"/proc/{child}/comm").read_text() == "systemd\n":
+                    self._init = child
         return bool(self._init)
 
     def _run(self, script: str) -> subprocess.CompletedProcess[str]:

@@ -29,9 +29,9 @@ class Bucket:
         folder.mkdir()
         (folder / "s3.json").write_text(json.dumps({"identities": identities}))
         options = f"""-dir=. -ip={address} -ip.bind={address} -master.telemetry=false
-            -master.volumeSizeLimitMB=256 -master.raftHashicorp -volume.max=100 -volume.minFreeSpace=0
-            -filer.localSocket=filer.sock -s3 -s3.config=s3.json -s3.localSocket=s3.sock
-            -s3.port.iceberg=0"""
+            -master.volumeSizeLimitMB=256 -master.raftHashicorp -volume.max=100
+            -volume.minFreeSpace=0 -filer.localSocket=filer.sock -s3 -s3.config=s3.json
+            -s3.localSocket=s3.sock -s3.port.iceberg=0"""
         command = [*prefix, os.environ["FERRY_WEED"], "server", *options.split()]
         with (folder / "log").open("w") as log:
             self._process = subprocess.Popen(command, cwd=folder, stdout=log, stderr=log)
