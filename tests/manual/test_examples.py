@@ -26,7 +26,6 @@ GUIDES = [
 ]
 # The Rust blocks are doctests of `ferry-client`, and the suite `typescript` runs `ts` blocks.
 LANGUAGES_WITHOUT_COMMANDS = {"text", "json", "toml", "rust", "rust,no_run", "ts"}
-EXEMPTION = re.compile(r"^# Not run by the tests of this page, because .{10}", re.MULTILINE)
 
 
 def blocks_of(page):
@@ -42,7 +41,7 @@ def unchecked_lines(blocks):
     commands = "".join(block.text for block in blocks if block.language == "console")
 
     def is_checked(block):
-        if block.language == "console" or EXEMPTION.search(block.text):
+        if block.language == "console" or block.is_exempt:
             return True
         if block.file_name:
             return block.file_name in commands
@@ -124,7 +123,8 @@ def test_the_python_files_pass_ruff(tmp_path):
         ("1. Run:\n   ```bash\n   ferry queues\n   ```", False),
         ("```python\n# unused.py\n```", False),
         ("```python\n# used.py\n```\n```console\n$ python3 used.py\n```", True),
-        ("```sh\n# Not run by the tests of this page, because it never ends.\nyes\n```", True),
+        ("<!-- Not run by the tests of this page, because it never ends. -->\n```sh\n```", True),
+        ("```sh\n# Not run by the tests of this page, because it never ends.\nyes\n```", False),
     ],
 )
 def test_a_block_that_nothing_runs_is_found(block, is_checked):

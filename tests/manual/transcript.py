@@ -6,6 +6,7 @@ and a line with only `...` matches any number of lines. A command must succeed, 
 of its output is an error of `ferry`.
 
 A `python` block that begins with a comment such as `# worker.py` is a file for the commands.
+Any other block needs a note on the line before it, in the form of `EXEMPTION`.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from cluster import Cluster, binary
 COMMAND_TIMEOUT = 45.0
 DOCUMENTED_PORT = 7101
 BLOCK = re.compile(r"^( *)```([^\n]*)\n(.*?)^\1```$", re.MULTILINE | re.DOTALL)
+EXEMPTION = re.compile(r"<!-- Not run by the tests of this page, because .{10,} -->\n\Z")
 FILE_NAME = re.compile(r"# (\w+\.py)\n")
 
 
@@ -35,6 +37,7 @@ class Block:
     language: str
     text: str
     line: int
+    is_exempt: bool = False
 
     @property
     def file_name(self) -> str | None:
@@ -79,7 +82,9 @@ def read_blocks(page: str) -> list[Block]:
     for found in BLOCK.finditer(page):
         indent, language, text = found.groups()
         unindented = re.sub(f"(?m)^{indent}", "", text)
-        blocks.append(Block(language, unindented, page.count("\n", 0, found.start(3)) + 1))
+        line = page.count("\n", 0, found.start(3)) + 1
+        is_exempt = bool(EXEMPTION.search(page, 0, found.start()))
+        blocks.append(Block(language, unindented, line, is_exempt))
     return blocks
 
 
