@@ -1,0 +1,3 @@
+import { ferry, summarize } from "./tasks.ts";
+
+await ferry.worker([summarize], { slots: 8 }).run();
