@@ -74,6 +74,5 @@ class Page:
 
 def all_pages():
     """Returns the manual and the README files."""
-    patterns = ["README.md", "tests/*.md", "crates/*/*.md", "docs/**/*.md"]
-    patterns.append("crates/client-typescript/docs/*.md")
+    patterns = ["README.md", "tests/*.md", "crates/*/*.md", "crates/*/docs/*.md", "docs/**/*.md"]
     return [Page(path) for pattern in patterns for path in sorted(REPOSITORY.glob(pattern))]
