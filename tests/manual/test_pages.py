@@ -15,7 +15,7 @@ LINES_MAX = 300
 # Names that belong to RocksDB.
 FOREIGN_NAMES = {"build.rs", "format_version", "max_open_files", "move_files", "sync_file_range"}
 FOREIGN_NAMES |= {"zfs_arc_max"}
-MEASUREMENTS = ["docs/benchmarks.md", "docs/benchmarks/clients.md", "docs/testing.md"]
+BENCHMARKS = [page for page in PAGES if str(page).startswith("docs/benchmarks")]
 
 every_page = pytest.mark.parametrize("page", PAGES, ids=str)
 written_pages = [page for page in PAGES if not page.is_generated]
@@ -46,19 +46,45 @@ def test_written_pages_are_short(page):
     assert len(page.text.splitlines()) <= LINES_MAX
 
 
-def figures(page):
-    """Returns the numbers that are too exact to be a limit or an example."""
-    numbers = re.findall(r"(?<![\w.,:/-])\d{1,3}(?:,\d{3})+(?![\w,])", page.prose)
-    return {number for number in numbers if not number.endswith("00")}
+def figures(text):
+    """Returns the numbers in each row of the tables, without the headings and the first column."""
+    rows = re.findall(r"(?m)^\|[^|\n]*(\|.*)$(?!\n\|--)", text)
+    number = r"(?<![\w.`-])\d+(?:,\d{3})*(?:\.\d+)?(?![\w`]|\.\d)"
+    return [found for row in rows if (found := re.findall(number, row))]
 
 
-def test_a_measured_figure_stands_on_one_page():
-    measured = set().union(*(figures(Page(REPOSITORY / path)) for path in MEASUREMENTS))
-    readme = figures(Page(REPOSITORY / "README.md"))
-    assert readme
-    assert readme <= measured
-    others = [page for page in written_pages if str(page) not in ["README.md", *MEASUREMENTS]]
-    assert [(str(page), it) for page in others for it in figures(page) & measured] == []
+def significant_digits(number):
+    digits = re.sub(r"\D", "", number).lstrip("0")
+    return len(digits if "." in number else digits.rstrip("0"))
+
+
+def headline_figures():
+    text = (REPOSITORY / "docs/benchmarks.md").read_text()
+    return figures(re.search(r"(?s)<!-- main: begin -->(.*)<!-- main: end -->", text)[1])
+
+
+def test_figures_are_found_and_their_digits_counted():
+    table = "| | 100 |\n|---|---:|\n| C = 256 | 23,336 and 23,000 | **0.080 ms** | 1.10 |\n"
+    assert [[significant_digits(it) for it in row] for row in figures(table)] == [[5, 2, 2, 3]]
+
+
+@pytest.mark.parametrize("page", BENCHMARKS, ids=str)
+def test_measured_figures_have_two_significant_digits(page):
+    assert [it for row in figures(page.prose) for it in row if significant_digits(it) > 2] == []
+
+
+def test_the_readme_repeats_the_headline_figures():
+    # The README leaves out the last column, which is NATS without fsync.
+    measured = sorted(row[:-1] for row in headline_figures())
+    assert measured
+    assert sorted(figures(Page(REPOSITORY / "README.md").prose)) == measured
+
+
+def test_other_pages_do_not_repeat_the_headline_rates():
+    rates = "|".join(it for row in headline_figures() for it in row if "," in it)
+    repeated = re.compile(rf"(?<![\d,])(?:{rates})\s+\w+(?:/s|\s+(?:per|a)\s+second)")
+    others = [page for page in written_pages if page not in BENCHMARKS]
+    assert [(str(page), it) for page in others for it in repeated.findall(page.prose)] == []
 
 
 PATH = re.compile(r"(?<![\w./~-])(?:crates|deploy|docs|scripts|tests|\.ci|\.config)/[\w./*-]*")
