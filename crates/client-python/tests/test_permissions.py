@@ -1,4 +1,4 @@
-"""The permissions that the README lists are enough, and a missing one is reported."""
+"""The permissions that the reference lists are enough, and a missing one is reported."""
 
 from __future__ import annotations
 

@@ -2,10 +2,7 @@
 
 import contextlib
 import json
-import os
-import shutil
 import subprocess
-import tempfile
 import textwrap
 from pathlib import Path
 
@@ -45,25 +42,6 @@ class Project:
 def project(cluster, name, tmp_path, monkeypatch):
     monkeypatch.setenv("FERRY_SERVER", ",".join(cluster.servers))
     return Project(tmp_path, name)
-
-
-@pytest.fixture(scope="module")
-def postgres():
-    """The folder with the socket of a PostgreSQL that has no port."""
-    programs = max(Path("/usr/lib/postgresql").glob("*/bin/initdb")).parent
-    with tempfile.TemporaryDirectory() as folder:
-        user = "nobody" if os.getuid() == 0 else None
-        shutil.chown(folder, user or os.getuid())
-
-        def run(program, *arguments):
-            subprocess.check_call(
-                [programs / program, "-D", folder, *arguments], user=user, cwd="/"
-            )
-
-        run("initdb", "--no-sync", "--auth=trust", "--username=postgres")
-        run("pg_ctl", "start", "--log=/dev/null", f"--options=-k {folder} -h ''")
-        yield folder
-        run("pg_ctl", "stop", "--mode=immediate")
 
 
 @both_modes
