@@ -263,18 +263,27 @@ def test_lease_of_another_cluster_fails_the_attempt(has_cancelled_task, cluster,
     assert events.get(timeout=30).name == "lost"
 
 
-def test_declare(cluster, name):
-    def deploy(**options):
-        app = App(name, servers=cluster.servers, **options)
-        app.declare_queue(name, max_tasks=7)
-        app.schedule("yearly", "0 0 1 1 *", app.named("report").step())
-        app.declare()
+def deploy(cluster, name, **options):
+    app = App(name, servers=cluster.servers, **options)
+    app.declare_queue(name, max_tasks=7)
+    app.schedule("yearly", "0 0 1 1 *", app.named("report").step())
+    app.declare()
 
+
+def test_declare_needs_the_permission_manage(cluster, name):
     with pytest.raises(FerryError, match="manage"):
-        deploy(api_key=create_key(cluster, name, "consume"))
-    deploy()
+        deploy(cluster, name, api_key=create_key(cluster, name, "consume"))
+
+
+def test_declare_creates_queues_and_schedules(cluster, name):
+    deploy(cluster, name)
     assert cluster.get(f"/v1/queues/{name}")["settings"]["max_tasks"] == 7
     assert cluster.get(f"/v1/schedules/{name}.yearly")["queue"] == name
+
+
+def test_declare_prunes_a_removed_schedule(cluster, name):
+    deploy(cluster, name)
+    assert name in str(cluster.get("/v1/schedules?limit=1000"))
     App(name, servers=cluster.servers).declare(prune_schedules=True)
     assert name not in str(cluster.get("/v1/schedules?limit=1000"))
 
