@@ -4,7 +4,7 @@
 // runs while a worker serves `tasks.ts`.
 
 import assert from "node:assert/strict";
-import { execFileSync, spawnSync } from "node:child_process";
+import { execFileSync, spawn, spawnSync } from "node:child_process";
 import {
   appendFileSync,
   copyFileSync,
@@ -18,7 +18,7 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
-import { Cluster, startNode, temporaryFolder } from "./support.js";
+import { binary, Cluster, freePort, startNode, temporaryFolder } from "./support.js";
 
 const root = dirname(import.meta.dirname);
 const project = temporaryFolder();
@@ -88,7 +88,7 @@ test("the first example runs unchanged as TypeScript and as JavaScript", async (
 });
 
 for (const page of readdirSync(join(root, "docs")).map((name) => `docs/${name}`)) {
-  if (!readFileSync(join(root, page), "utf8").includes("```ts")) continue;
+  if (page === "docs/serve.md" || !readFileSync(join(root, page), "utf8").includes("```ts")) continue;
   test(`the examples of ${page} run`, async (context) => {
     const env = { FERRY_SERVER: (await Cluster.start(context)).urls.join() };
     const cwd = filesOf(page);
@@ -105,6 +105,23 @@ for (const page of readdirSync(join(root, "docs")).map((name) => `docs/${name}`)
     assert.equal(await worker.ended, 0, worker.output);
   });
 }
+
+test("the examples of docs/serve.md run a pushed job", async (context) => {
+  const cluster = await Cluster.start(context);
+  const cwd = filesOf("docs/serve.md");
+  const port = await freePort();
+  const onFreePort = (path) => readFileSync(path, "utf8").replaceAll("3000", port);
+  writeFileSync(join(cwd, "web.ts"), onFreePort(join(cwd, "web.ts")));
+  compile(cwd);
+  const [, commands] = /^```sh\n([^`]*)/m.exec(onFreePort(join(root, "docs/serve.md")));
+  const PATH = [dirname(binary), dirname(process.execPath), process.env.PATH].join(":");
+  const env = { ...process.env, PATH, FERRY_SERVER: cluster.urls.join() };
+  execFileSync(process.execPath, ["main.js"], { cwd, env });
+  const shell = spawn("sh", ["-ec", commands], { cwd, env, detached: true, stdio: ["ignore", "ignore", "inherit"] });
+  context.after(() => process.kill(-shell.pid, "SIGKILL"));
+  const job = await cluster.admin.named("welcome").enqueue("ada", { queue: "mail" });
+  assert.equal(await job.result({ timeout: "60s" }), "sent to ada");
+});
 
 // The failure handler runs until the test closes the standard input.
 const NEST_CHECK = `
