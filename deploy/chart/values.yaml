@@ -62,7 +62,7 @@ monitoring:
 
 # Scheduled backups to S3.
 backup:
-  # A folder for this cluster, such as s3://backups/production/. Without it, no backups are taken.
+  # A folder for this cluster, with a final slash, such as s3://backups/production/. Without it, no backups are taken.
   url: ""
   # In UTC. Avoids the full hour, at which many schedules fire.
   schedule: "17 * * * *"
@@ -93,5 +93,5 @@ relay: {}
 
 # Both kinds also take `secret`, `replicas` (2), `resources`, and further `args`.
 
-# Starts no nodes, but a pod in which you restore a backup.
+# Adds a pod in which you restore a backup, and starts no nodes. Only for `helm template`, as the manual shows.
 restore: false

@@ -12,6 +12,10 @@ from sandbox import FERRY, PATIENCE, REPOSITORY
 PRELUDE = f"""
 trap 'env -0 > "$SAVED_VARIABLES"' EXIT
 ferry() {{
+    while [[ "$FERRY_SERVER" = https://localhost:7101 && "$1" != @(setup|inspect) ]]; do
+        ! curl --insecure --silent --max-time 5 https://localhost:7101/livez >/dev/null || break
+        sleep 0.2
+    done
     case "$*" in
         setup* | *--timeout-ms*) {FERRY} "$@" ;;
         *) {FERRY} --request-timeout 2m "$@" ;;

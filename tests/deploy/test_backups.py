@@ -12,7 +12,7 @@ import httpx
 import pytest
 
 from cluster import Cluster
-from sandbox import FERRY, HOST, wait_for
+from sandbox import FERRY, HOST
 
 
 @pytest.fixture(scope="module")
@@ -41,35 +41,38 @@ def test_a_folder_keeps_the_newest_backups_and_gives_the_last_one(shell, bucket,
     shell.run("ferry backup $KEY s3://backups/kept/monday.ferry")
     taken = []
     for _ in range(4):
-        shell.run("ferry enqueue mail more && ferry backup $KEY s3://backups/kept --keep 2")
+        shell.run("ferry enqueue mail more && ferry backup $KEY s3://backups/kept/ --keep 2")
         taken.append(re.findall(r"to s3://backups/kept/(\S+):", shell.messages)[-1])
         assert bucket.names("kept") == sorted([*taken[-2:], "monday.ferry"])
     assert last_backup(cluster) > 0
-    for url in ["kept", "kept/", f"kept/{taken[-1]}"]:
+    for url in ["kept/", f"kept/{taken[-1]}"]:
         assert shell.json(f"ferry inspect s3://backups/{url} --json")["tasks"] == 5
     assert shell.run("ferry export mail --from s3://backups/kept/monday.ferry").count("first") == 1
     assert "lacks the permission" in shell.refused("ferry $KEY enqueue mail 1")
     assert "lacks the permission" in shell.refused("ferry $KEY tasks show t1 || ferry $KEY audit")
 
-    shell.env |= bucket.env("uploader")
+    assert "the URL of a folder ends with /" in shell.refused("ferry inspect s3://backups/kept")
+
+    shell.env |= bucket.env("uploader") | {"AWS_CHECKSUM_ALGORITHM": "sha256"}
     shell.run("ferry backup $KEY s3://backups/kept/ --keep all")
     assert "cannot delete old" in shell.refused("ferry backup $KEY s3://backups/kept/ --keep 1")
     assert len(bucket.names("kept")) == 5
 
 
-def test_an_empty_cluster_does_not_replace_the_backups_of_a_lost_one(shell, bucket):
-    shell.run("for n in {1..20}; do ferry enqueue lost $n; done")
-    shell.run("ferry backup s3://backups/shared/ --keep 1")
-    (good,) = bucket.names("shared")
-    with Cluster(nodes=1) as empty:
-
-        def has_a_later_time():
-            shell.run(f"ferry backup --server {empty.url(1)} s3://backups/shared/ --keep 1")
-            return bucket.names("shared")[-1][:18] > good[:18]
-
-        wait_for("a later backup", has_a_later_time)
-    assert bucket.names("shared")[0] == good and len(bucket.names("shared")) == 2
-    message = shell.refused("ferry inspect s3://backups/shared/")
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_another_cluster_with_the_same_name_expires_only_its_own_backups(
+    shell, bucket, is_restored
+):
+    folder = f"shared-{is_restored}"
+    backup = f"ferry backup s3://backups/{folder}/ --keep 1"
+    index = shell.json(f"ferry backup copy.ferry; {backup} --json")["index"]
+    (good,) = bucket.names(folder)
+    with Cluster(nodes=1, backup=shell.folder / "copy.ferry" if is_restored else None) as other:
+        shell.env["FERRY_SERVER"] = other.url(1)
+        shell.run(f"for n in $(seq {index}); do ferry enqueue other $n; done; {backup}")
+        assert shell.json(f"{backup} --json")["index"] > index
+    assert good in bucket.names(folder) and len(bucket.names(folder)) == 2
+    message = shell.refused(f"ferry inspect s3://backups/{folder}/")
     assert good in message and "different clusters" in message
 
 
@@ -78,6 +81,7 @@ def test_an_empty_cluster_does_not_replace_the_backups_of_a_lost_one(shell, buck
     [
         ("ferry backup s3://backups/production/", "is a folder; add --keep"),
         ("ferry backup folder/ --keep 2", "--keep needs a folder in S3"),
+        ("ferry backup s3://backups/a --keep 2", "write s3://backups/a/"),
         ("ferry backup s3://backups/a --keep 0", "a number from 1, or all"),
         ("ferry backup s3:///a", "must begin with a bucket"),
         ("ferry backup s3://backups/a/../b", "cannot use s3://backups/a/../b"),
@@ -85,7 +89,7 @@ def test_an_empty_cluster_does_not_replace_the_backups_of_a_lost_one(shell, buck
         ("unset AWS_ACCESS_KEY_ID; ferry backup s3://backups/a", "set AWS_ACCESS_KEY_ID"),
         ("AWS_SECRET_ACCESS_KEY=wrong ferry backup s3://backups/a", "SignatureDoesNotMatch"),
         ("TMPDIR=/none ferry backup s3://backups/a", "(TMPDIR)"),
-        ("ferry inspect s3://backups/nothing/", "there is no backup at"),
+        ("ferry inspect s3://backups/nothing/", "there is no backup in"),
         ("ferry inspect s3://backups/ready", "not a backup"),
     ],
 )

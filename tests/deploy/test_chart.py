@@ -49,6 +49,7 @@ def test_the_manifests_come_from_the_chart(tmp_path):
         ("storage.size=20", "'/storage/size': got number, want string"),
         ("backups.url=s3://a", "'backups' not allowed"),
         ("backup.url=https://a", "'/backup/url'"),
+        ("backup.url=s3://a/b", "'/backup/url'"),
         ("backup.keep=0", "'/backup/keep': minimum"),
         ("backup.keep=some", "'/backup/keep'"),
         ("backup.schedule=hourly", "'/backup/schedule'"),

@@ -82,17 +82,17 @@ def test_helm_installs_a_cluster_with_backups_that_loses_only_one_node_to_evicti
 
 
 @repetition
-def test_an_upgrade_from_the_last_release_under_load_fails_no_call(operator, machines):
+def test_an_upgrade_from_the_last_release_under_load_fails_no_call(operator, machines, image):
     machines.add_image(engine.build("registry.example.com/ferry:old", os.environ["FERRY_OLD_BIN"]))
     operator.run(blocks(PAGE, "Start a cluster")[0].replace('tag: "1"', "tag: old"))
     operator.follow(PAGE, "Use it from your machine")
-    before = operator.json("ferry cluster --json")["nodes"]
+    before = operator.json("ferry cluster --json")
     with under_load(operator):
         operator.run("""sed -i 's/tag: old/tag: "1"/' values.yaml""")
         operator.follow(PAGE, "Restart, upgrade or change a setting")
-        after = operator.json("ferry cluster --json")["nodes"]
-    old, new = ({node["version"] for node in it} for it in [before, after])
-    assert len(old) == len(new) == 1 and old != new
+    after = operator.json("ferry cluster --json")
+    assert after["format_level"] >= before["format_level"]
+    assert {pod["spec"]["containers"][0]["image"] for pod in nodes().values()} == {image}
     operator.run("ferry api-keys create backup --backup")
     assert_no_crash()
 
@@ -124,13 +124,15 @@ def test_a_task_between_two_steps_ends_after_the_loss_of_all_volumes(operator, b
 
     # The schedule goes on, and a later upgrade keeps the volume that the restore has made.
     operator.run(f"{UPGRADE} --set 'backup.schedule=* * * * *,backup.keep=1'")
-    before = bucket.names("production")
-    wait_for("a backup", lambda: set(before).isdisjoint(bucket.names("production")))
+    before = set(bucket.names("production"))
+    new = wait_for("a backup", lambda: set(bucket.names("production")) - before)
+    wait_for("its expiry", lambda: new.isdisjoint(bucket.names("production")))
+    assert before <= set(bucket.names("production"))
     assert [it["metadata"].get("deletionTimestamp") for it in get("pvc")["items"]] == [None] * 3
 
 
 @repetition
-def test_the_manifests_start_a_cluster_and_restore_a_file(operator, machines):
+def test_the_manifests_start_a_cluster_restore_a_file_and_pass_to_helm(operator, machines):
     install(operator, "Start without Helm")
     operator.run("ferry backup monday.ferry")
     empty_namespace()
@@ -138,4 +140,6 @@ def test_the_manifests_start_a_cluster_and_restore_a_file(operator, machines):
     shutil.rmtree(operator.folder / "ferry-setup")
     operator.follow(BACKUPS, "Restore without Helm")
     operator.run("ferry queues resume --all")
+    operator.run(blocks(PAGE, "Start a cluster")[0].split("ferry setup")[0])
+    operator.follow(PAGE, "Move to Helm")
     assert "hello" in operator.run("ferry dequeue mail")

@@ -211,6 +211,15 @@ impl Identity {
         row.known.iter().find(|known| known.node == node.get()).map(|known| known.disk)
     }
 
+    /// Returns all known disks, beginning with those of `members`.
+    pub fn disks(&self, members: &[NodeId]) -> Vec<u64> {
+        let row = self.row();
+        let mut all = row.known.clone();
+        all.push(KnownDiskRow { node: row.node, disk: row.disk });
+        all.sort_by_key(|known| (!members.contains(&NodeId::new(known.node)), known.node));
+        all.into_iter().map(|known| known.disk).collect()
+    }
+
     /// Replaces the identity file if `change` modifies its content.
     fn change(&self, change: impl FnOnce(&mut IdentityRow)) -> Result<(), StoreError> {
         let mut row = self.row();

@@ -1,4 +1,4 @@
-//! Reads the files that users give to commands. `docs/guides/files.md` describes the rules.
+//! Reads the files that users give to commands. `docs/reference/tasks.md` describes the rules.
 //!
 //! `Input` opens a file or stdin, and `Lines` splits it. `Reading` chooses a format and turns the
 //! input into payloads, with one module for each family of formats: `text`, `json` and `table`.

@@ -70,19 +70,31 @@ impl Backup {
 
     /// Uploads only a verified backup, and deletes old ones only after the upload.
     async fn to_bucket(&self, bucket: Bucket, global: &Global) -> Result<(), Failure> {
-        if self.keep.is_none() && bucket.is_folder() {
-            let advice = "add --keep with the number of backups to keep there, or --keep all";
-            return Err(Failure::new(format!("{} is a folder; {advice}", self.file.display())));
+        let url = self.file.display();
+        match (self.keep, bucket.is_folder()) {
+            (None, true) => {
+                let advice = "add --keep with the number of backups to keep there, or --keep all";
+                return Err(Failure::new(format!("{url} is a folder; {advice}")));
+            }
+            (Some(_), false) => {
+                return Err(Failure::new(format!("--keep needs a folder; write {url}/")));
+            }
+            (None, false) | (Some(_), true) => {}
         }
         let (destination, client) = (Destination::temporary()?, global.client()?);
         let taken = take(global, &client, &destination);
         let (report, bytes) = until_interrupted(Box::pin(taken)).await?;
-        let new = Member::new(report.time.0, &report.cluster, report.index);
-        let path = if self.keep.is_some() { bucket.path_of(&new) } else { bucket.path().clone() };
+        let member = || {
+            Member::new(report.time.0, &report.cluster, report.index, &report.disks).ok_or_else(
+                || Failure::new("the node is too old for --keep; upgrade it, or name an object"),
+            )
+        };
+        let path =
+            if bucket.is_folder() { bucket.path_of(&member()?) } else { bucket.path().clone() };
         Box::pin(bucket.upload(&path, destination.file()?, bytes)).await?;
         announce(global, &client, &report, bytes, &bucket.url_of(&path)).await;
         if let Some(Keep::Newest(count)) = self.keep {
-            until_interrupted(Box::pin(bucket.expire(&new, count))).await?;
+            until_interrupted(Box::pin(bucket.expire(&member()?, count, &report.disks))).await?;
         }
         if global.output().json { global.output().document(&report) } else { Ok(()) }
     }

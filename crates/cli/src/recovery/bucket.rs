@@ -82,9 +82,11 @@ impl Bucket {
             return Err(invalid("AWS_ENDPOINT_URL must begin with https:// or http://"));
         }
         ferry_tls::install_provider();
-        // The default limits the whole of a request, and so the size of a download.
         let store = builder
             .with_allow_http(is_http)
+            // Some providers lack that request.
+            .with_disable_bulk_delete(true)
+            // The default limits the whole of a request, and so the size of a download.
             .with_config(Key::Client(ClientConfigKey::Timeout), "1day")
             .with_config(Key::Client(ClientConfigKey::ReadTimeout), SILENCE_MAX)
             .with_retry(RetryConfig {
@@ -145,9 +147,14 @@ impl Bucket {
     }
 
     /// Deletes the backups that a new one makes needless.
-    pub(super) async fn expire(&self, new: &Member, count: NonZeroUsize) -> Result<(), Failure> {
+    pub(super) async fn expire(
+        &self,
+        new: &Member,
+        count: NonZeroUsize,
+        disks: &[u64],
+    ) -> Result<(), Failure> {
         let fail = |error| self.failure("cannot delete old backups from", &self.path, &error);
-        let expired = new.expires(self.members().await.map_err(fail)?, count);
+        let expired = new.expires(self.members().await.map_err(fail)?, count, disks);
         for member in &expired {
             self.store.delete(&self.path_of(member)).await.map_err(fail)?;
         }
@@ -164,35 +171,34 @@ impl Bucket {
 
     /// Begins to read the object, or the newest backup of the folder.
     async fn get(&self) -> Result<(Path, GetResult), Failure> {
-        let mut missing = None;
-        if !self.is_folder {
-            match self.store.get(&self.path).await {
-                Ok(found) if found.meta.size > 0 => return Ok((self.path.clone(), found)),
-                // The name of a folder need not end with a slash. Some providers answer for it.
-                Ok(_) => {}
-                Err(error @ object_store::Error::NotFound { .. }) => missing = Some(error),
-                Err(error) => return Err(self.failure("cannot read", &self.path, &error)),
-            }
+        let path = if self.is_folder { self.newest().await? } else { self.path.clone() };
+        let url = self.url_of(&path);
+        match self.store.get(&path).await {
+            Ok(found) if found.meta.size > 0 => Ok((path, found)),
+            // Some providers answer for a folder with an empty object.
+            Ok(_) | Err(object_store::Error::NotFound { .. }) => Err(Failure::new(format!(
+                "there is no backup at {url}; the URL of a folder ends with /"
+            ))),
+            Err(error) => Err(self.failure("cannot read", &path, &error)),
         }
+    }
+
+    async fn newest(&self) -> Result<Path, Failure> {
         let members = self.members().await;
-        let members = members
-            .map_err(|it| self.failure("cannot read", &self.path, &missing.unwrap_or(it)))?;
+        let members = members.map_err(|error| self.failure("cannot list", &self.path, &error))?;
         let url = self.url_of(&self.path);
         match &newest(members)[..] {
-            [] => Err(Failure::new(format!("there is no backup at {url}"))),
+            [] => Err(Failure::new(format!("there is no backup in {url}"))),
             [member] => {
-                let path = self.path_of(member);
-                eprintln!("reading {}", self.url_of(&path));
-                let found = self.store.get(&path).await;
-                let found = found.map_err(|error| self.failure("cannot read", &path, &error))?;
-                Ok((path, found))
+                eprintln!("reading {}", self.url_of(&self.path_of(member)));
+                Ok(self.path_of(member))
             }
             several => {
                 for member in several.iter().take(NAMES_MAX) {
                     eprintln!("{}", self.url_of(&self.path_of(member)));
                 }
                 Err(Failure::new(format!(
-                    "{url} has backups of different clusters; the last of each is listed above. \
+                    "{url} may have backups of different clusters; the last of each is listed above. \
                      Compare them with `ferry inspect`, and name one"
                 )))
             }

@@ -49,6 +49,8 @@ pub(super) struct Report {
     limits: u64,
     api_keys: u64,
     pub(super) queues: Vec<Queue>,
+    #[serde(skip)]
+    pub(super) disks: Vec<u64>,
 }
 
 #[derive(Debug, Serialize)]
@@ -106,6 +108,7 @@ impl Report {
             limits: contents.limits,
             api_keys: contents.api_keys,
             queues,
+            disks: about.disks.clone(),
         }
     }
 

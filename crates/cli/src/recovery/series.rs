@@ -1,8 +1,11 @@
 //! The backups in one folder: their names, which of them expire, and which is the newest.
 //!
-//! A folder can get the backups of several histories, for example from an empty cluster that has
-//! replaced a lost one. So a backup only follows another if both its time and its log index say so.
+//! A folder can get the backups of several clusters, for example from an empty cluster that has
+//! replaced a lost one, or from a restored copy. Names, times and log indexes cannot tell these apart,
+//! but their disks can. So each name has a part of the number of one disk of its cluster.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::str::FromStr;
@@ -31,41 +34,58 @@ impl FromStr for Keep {
     }
 }
 
-/// A backup with a name such as `2027-01-02T190412Z-production-4711.ferry`.
+/// A backup with a name such as `2027-01-02T190412Z-production-3fa2c19b-4711.ferry`. Those of one
+/// cluster are ordered by their log indexes, because its clock can be set back.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Member {
-    time: DateTime,
     index: u64,
+    time: DateTime,
+    disk: u32,
     cluster: String,
 }
 
 impl Member {
-    pub(super) fn new(time: Timestamp, cluster: &str, index: LogIndex) -> Self {
+    /// Returns `None` if the node has named no disks.
+    pub(super) fn new(
+        time: Timestamp,
+        cluster: &str,
+        index: LogIndex,
+        disks: &[u64],
+    ) -> Option<Self> {
         let seconds = i64::try_from(time.as_millis() / 1_000).unwrap_or(i64::MAX);
         let time = jiff::Timestamp::from_second(seconds).unwrap_or(jiff::Timestamp::MAX);
         let time = jiff::tz::Offset::UTC.to_datetime(time);
-        Self { time, index: index.get(), cluster: cluster.into() }
+        Some(Self {
+            index: index.get(),
+            time,
+            disk: short(*disks.first()?),
+            cluster: cluster.into(),
+        })
     }
 
     /// Returns `None` for every name that `ferry backup --keep` would not have chosen.
     pub(super) fn named(name: &str) -> Option<Self> {
         let (time, rest) = name.strip_suffix(".ferry")?.split_at(name.find("Z-")? + 1);
-        let (cluster, index) = rest.strip_prefix('-')?.rsplit_once('-')?;
-        let time = DateTime::strptime(TIME_FORMAT, time).ok()?;
-        let member = Self { time, index: index.parse().ok()?, cluster: cluster.into() };
+        let (rest, index) = rest.strip_prefix('-')?.rsplit_once('-')?;
+        let (cluster, disk) = rest.rsplit_once('-')?;
+        let member = Self {
+            index: index.parse().ok()?,
+            time: DateTime::strptime(TIME_FORMAT, time).ok()?,
+            disk: u32::from_str_radix(disk, 16).ok()?,
+            cluster: cluster.into(),
+        };
         (member.to_string() == name).then_some(member)
     }
 
-    fn follows(&self, other: &Self) -> bool {
-        self != other
-            && self.cluster == other.cluster
-            && self.time >= other.time
-            && self.index >= other.index
-    }
-
-    /// Returns the backups that this one makes needless, if it is to be one of `count`.
-    pub(super) fn expires(&self, mut all: Vec<Self>, count: NonZeroUsize) -> Vec<Self> {
-        all.retain(|other| self.follows(other));
+    /// Returns the backups that this one makes needless, if it is to be one of `count`. `disks` are
+    /// those of its cluster.
+    pub(super) fn expires(
+        &self,
+        mut all: Vec<Self>,
+        count: NonZeroUsize,
+        disks: &[u64],
+    ) -> Vec<Self> {
+        all.retain(|other| other < self && disks.iter().any(|disk| short(*disk) == other.disk));
         all.sort();
         all.truncate(all.len().saturating_sub(count.get() - 1));
         all
@@ -74,20 +94,21 @@ impl Member {
 
 impl fmt::Display for Member {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { time, index, cluster } = self;
-        write!(out, "{}-{cluster}-{index}.ferry", time.strftime(TIME_FORMAT))
+        let Self { index, time, disk, cluster } = self;
+        write!(out, "{}-{cluster}-{disk:08x}-{index}.ferry", time.strftime(TIME_FORMAT))
     }
 }
 
-/// Returns the last backup of each history, newest first.
+fn short(disk: u64) -> u32 {
+    u32::try_from(disk >> 32).expect("the rest has 32 bits")
+}
+
+/// Returns the last backup with each disk in its name, newest first.
 pub(super) fn newest(mut all: Vec<Member>) -> Vec<Member> {
     all.sort();
-    let mut last: Vec<Member> = Vec::new();
-    for member in all.into_iter().rev() {
-        if !last.iter().any(|later| later.follows(&member)) {
-            last.push(member);
-        }
-    }
+    let last: BTreeMap<_, _> = all.into_iter().map(|member| (member.disk, member)).collect();
+    let mut last: Vec<_> = last.into_values().collect();
+    last.sort_by_key(|member| Reverse(member.time));
     last
 }
 
@@ -95,48 +116,55 @@ pub(super) fn newest(mut all: Vec<Member>) -> Vec<Member> {
 mod tests {
     use super::*;
 
-    fn member(second: u64, cluster: &str, index: u64) -> Member {
-        Member::new(Timestamp::from_millis(second * 1_000 + 7), cluster, LogIndex::new(index))
+    fn member(second: u64, cluster: &str, index: u64, disks: &[u64]) -> Member {
+        let time = Timestamp::from_millis(second * 1_000 + 7);
+        Member::new(time, cluster, LogIndex::new(index), disks).expect("there is a disk")
     }
 
     #[test]
     fn only_the_names_of_backups_are_read() {
-        let backup = member(1_798_916_652, "eu-1Z-a", 4711);
-        assert_eq!(backup.to_string(), "2027-01-02T190412Z-eu-1Z-a-4711.ferry");
+        let backup = member(1_798_916_652, "eu-1Z-a", 4711, &[0xc19b << 32]);
+        assert_eq!(backup.to_string(), "2027-01-02T190412Z-eu-1Z-a-0000c19b-4711.ferry");
         assert_eq!(Member::named(&backup.to_string()), Some(backup));
         for other in [
             "monday.ferry",
             "2027-01-02T190412Z.ferry",
-            "2027-01-02T190412Z-a-1.ferry.age",
-            "2027-01-02T190412Z-a-01.ferry",
-            "2027-01-02T190412Z-a-1-copy.ferry",
+            "2027-01-02T190412Z-a-0000c19b-1.ferry.age",
+            "2027-01-02T190412Z-a-c19b-1.ferry",
+            "2027-01-02T190412Z-a-0000c19b-1-copy.ferry",
             "Z-.ferry",
         ] {
             assert_eq!(Member::named(other), None, "{other}");
         }
     }
 
-    /// Clusters with two names write to one folder, lose their data, and have their clocks set.
+    /// Clusters with one name write to one folder. Their clocks jump, and they replace their disks.
     #[test]
-    fn the_last_backup_of_a_history_never_expires() {
+    fn each_cluster_keeps_its_last_backups_whatever_the_others_do() {
         for seed in 0..200 {
             let mut random = fastrand::Rng::with_seed(seed);
             let count = NonZeroUsize::new(random.usize(1..4)).expect("it is not 0");
-            let (mut folder, mut ever) = (Vec::new(), Vec::new());
-            for _ in 0..30 {
-                let cluster = if random.u8(..4) == 0 { "staging" } else { "production" };
-                let new = member(random.u64(..20), cluster, random.u64(..20));
-                for list in [&mut folder, &mut ever] {
-                    list.retain(|other| *other != new);
-                    list.push(new.clone());
+            let mut clusters =
+                [(); 3].map(|()| (vec![random.u64(..)], random.u64(..20), Vec::new()));
+            let mut folder = Vec::new();
+            for _ in 0..40 {
+                let (disks, index, taken) = &mut clusters[random.usize(..3)];
+                *index += random.u64(1..10);
+                if random.u8(..8) == 0 {
+                    disks.insert(0, random.u64(..));
                 }
-                let expired = new.expires(folder.clone(), count);
+                let new = member(random.u64(..20), "production", *index, disks);
+                taken.push(new.clone());
+                folder.push(new.clone());
+                let expired = new.expires(folder.clone(), count, disks);
                 folder.retain(|other| !expired.contains(other));
-                assert!(folder.contains(&new), "seed {seed}");
-                let earlier = folder.iter().filter(|other| new.follows(other)).count();
-                assert!(earlier < count.get(), "seed {seed}");
-                assert!(expired.is_empty() || earlier + 1 == count.get(), "seed {seed}");
-                assert_eq!(newest(folder.clone()), newest(ever.clone()), "seed {seed}");
+                assert!(newest(folder.clone()).contains(&new), "seed {seed}");
+
+                let last = clusters.iter().flat_map(|it| it.2.iter().rev().take(count.get()));
+                let mut expected: Vec<_> = last.cloned().collect();
+                expected.sort();
+                folder.sort();
+                assert_eq!(folder, expected, "seed {seed}");
             }
         }
     }

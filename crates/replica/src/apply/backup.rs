@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ferry_store::{BackupError, BackupHead, State, StoreError};
-use ferry_types::LogIndex;
+use ferry_types::{LogIndex, NodeId};
 use futures::{Stream, StreamExt, stream};
+use openraft::async_runtime::WatchReceiver;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
@@ -58,11 +59,15 @@ impl Replica {
         // The state of a node without a leader is older than its clock.
         let last_entry = self.view(|_, machine| machine.time_offset().real(machine.now()));
         let taken_at = if self.is_caught_up() { self.real_now() } else { last_entry };
+        let membership =
+            self.inner.raft.server_metrics().borrow_watched().membership_config.clone();
+        let members: Vec<_> = membership.nodes().map(|(id, _)| NodeId::new(*id)).collect();
         let head = BackupHead {
             cluster: self.inner.options.cluster.to_string(),
             node: self.node().get(),
             taken_at_ms: taken_at.as_millis(),
             hides_level,
+            disks: self.inner.reads.peers.handshake.identity.disks(&members),
         };
         let (sender, frames) = mpsc::channel(FRAMES_QUEUED_MAX);
         let (started, has_started) = oneshot::channel();

@@ -42,6 +42,10 @@ pub struct BackupHead {
     /// with a level above 2, so the row with such a level gets a key that it does not examine.
     #[prost(bool, tag = "4")]
     pub hides_level: bool,
+    /// The random numbers of the disks that the node knows: those of the members in the order of their
+    /// ids, and then former ones. No other cluster has one of them, not even a restored copy.
+    #[prost(fixed64, repeated, tag = "5")]
+    pub disks: Vec<u64>,
 }
 
 /// The reason why a backup was not completely written.

@@ -56,6 +56,8 @@ pub struct About {
     /// `None` for a backup.
     pub log_end: Option<LogEnd>,
     pub losses: Losses,
+    /// See [`BackupHead::disks`](crate::BackupHead::disks). Empty for a directory, and before 0.3.0.
+    pub disks: Vec<u64>,
 }
 
 /// Returns true if a file with these first bytes is meant to be a backup.
@@ -77,6 +79,7 @@ impl<'a> Source<'a> {
             time: Timestamp::from_millis(head.taken_at_ms),
             log_end: None,
             losses: Losses::default(),
+            disks: head.disks,
         };
         Ok(Self { about, rows: Rows::Backup(Box::new(reader)) })
     }

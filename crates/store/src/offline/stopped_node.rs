@@ -78,8 +78,15 @@ impl StoppedNode {
             return Err(fail("contains no data, because its node never got any"));
         }
         let time = opened.machine.time_offset().real(opened.machine.now());
-        let about =
-            About { name, cluster: identity.cluster, node, time, log_end: Some(log_end), losses };
+        let about = About {
+            name,
+            cluster: identity.cluster,
+            node,
+            time,
+            log_end: Some(log_end),
+            losses,
+            disks: Vec::new(),
+        };
         let scratch = scratch.to_owned();
         Ok((Self { state: opened.state, data_dir, _lock: lock, scratch }, about))
     }

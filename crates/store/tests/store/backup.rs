@@ -30,7 +30,7 @@ fn begin(
         cluster: "test".into(),
         node: 1,
         taken_at_ms: TAKEN_AT_MS,
-        hides_level: false,
+        ..BackupHead::default()
     };
     let (send, done) = channel();
     state.backup(head, out, move |result| drop(send.send(result))).expect("a thread");
