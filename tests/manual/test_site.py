@@ -33,7 +33,8 @@ def attributes(file, name):
 
 def resolve(file, link):
     path, _, anchor = unquote(link).partition("#")
-    return (file.parent / path).resolve() if path else file, anchor
+    target = (file.parent / path).resolve() if path else file
+    return target / "index.html" if target.is_dir() else target, anchor
 
 
 def built(site, page):
