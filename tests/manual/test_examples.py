@@ -93,6 +93,13 @@ def test_the_commands_print_what_the_page_shows(page, shell, other_ports):
         shell.check(block, page)
 
 
+def test_the_tutorial_works_directly_after_the_readme(shell):
+    for page in ["README.md", "docs/tutorial.md"]:
+        shell.write_files(blocks_of(page))
+        for block in transcripts_of(page):
+            shell.check(block, page)
+
+
 # `test_recovery.py` runs the last page.
 @pytest.mark.parametrize("page", [*GUIDES, "docs/operate/recovery.md"])
 def test_every_block_is_run_or_says_why_not(page):
