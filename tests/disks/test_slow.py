@@ -100,14 +100,18 @@ def test_busy_processors_keep_their_leader_and_elect_another():
 def test_an_overloaded_cluster_refuses_tasks_before_it_writes_them(tmp_path):
     def produce(_):
         with httpx.Client(timeout=30, verify=TLS) as client:
-            while time.monotonic() < end:
+            while not is_mostly_refused() and time.monotonic() < end:
                 answer = client.post(f"{nodes.url(leader)}/v1/queues/more/tasks", json=task)
                 statuses.append(answer.status_code)
                 time.sleep(int(answer.headers.get("Retry-After", 0)))
 
+    def is_mostly_refused():
+        # The requests that are still on their way cannot change that.
+        return 201 in statuses and statuses.count(429) > statuses.count(504) + 60
+
     statuses, task = [], {"payload": noise(250_000)}
     with slow_nodes(tmp_path, 400) as nodes:
-        leader, end = nodes.roles()[0], time.monotonic() + 12
+        leader, end = nodes.roles()[0], time.monotonic() + 120
         with ThreadPoolExecutor(60) as pool:
             list(pool.map(produce, range(60)))
         stored = nodes.must(leader, "GET", "queues/more")["counts"]["ready"]

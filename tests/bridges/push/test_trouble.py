@@ -207,6 +207,13 @@ def test_requests_that_reach_their_time_limit_cause_a_pause(queue, target, push)
     target.answer = Request.hold
     queue.post({"tasks": [{"payload": 0, "time_limit_ms": 1000, "max_attempts": 1}] * 12})
     pusher.until_printed("keeps failing")
+    queue.until_count("dead", 12)
+    # Three failures alone cause no pause, so these would follow each other at once.
+    target.requests.clear()
+    target.always(500)
+    queue.post({"tasks": [{"payload": 0, "max_attempts": 1}] * 3})
+    first, second, third = (request.time for request in target.until_requests(3))
+    assert second - first > 0.15 and third - second > 0.3
 
 
 def test_a_task_that_crashes_the_target_after_an_outage_uses_its_attempts(queue, push):

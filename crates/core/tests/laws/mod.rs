@@ -6,12 +6,12 @@ mod output;
 mod records;
 mod timing;
 
-use std::collections::BTreeSet;
+use std::mem::discriminant;
 
 use ferry_core::command::{
     Ack, Action, ChangeTasks, DeleteLimit, DeleteQueue, PauseQueue, TaskAction, TaskFilter,
 };
-use ferry_core::{Command, Entry, FORMAT_LEVELS, Machine, StateName};
+use ferry_core::{Command, Entry, FORMAT_LEVELS, Machine, Proposal, StateName};
 use ferry_types::LogIndex;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
@@ -136,22 +136,21 @@ fn work_off(mut machine: Machine) -> u64 {
 
 #[test]
 fn each_command_is_generated() {
-    let name = |text: &str| text.trim().split('(').next().map(str::to_owned);
-    let lines = include_str!("../../src/command.rs").lines();
-    let variants = lines.skip_while(|line| *line != "pub enum Command {");
-    let mut missing: BTreeSet<_> =
-        variants.filter(|it| it.ends_with("),")).filter_map(name).collect();
-    assert!(missing.contains("Import"), "only {missing:?} were found");
+    // An empty field with the tag of a command is decoded as that command.
+    let with_tag = |tag| {
+        let mut bytes = Vec::new();
+        prost::encoding::bytes::encode(tag, &Vec::new(), &mut bytes);
+        <Proposal as prost::Message>::decode(bytes.as_slice()).ok()?.command
+    };
+    let mut missing: Vec<Command> = (1..1_000).filter_map(with_tag).collect();
+    assert!(missing.iter().any(|it| matches!(it, Command::Import(_))), "{missing:?}");
     let (mut runner, steps) = (TestRunner::new(crate::config()), large::step());
     for _ in 0..100_000 {
         let step = steps.new_tree(&mut runner).expect("no step is filtered").current();
         for command in
             step.entry(0, &Progress::default()).proposals.into_iter().flat_map(|it| it.command)
         {
-            // The buffer ends before any large payload.
-            let mut start = [b' '; 32];
-            let _ = std::io::Write::write_fmt(&mut &mut start[..], format_args!("{command:?}"));
-            missing.remove(&name(&String::from_utf8_lossy(&start)).unwrap_or_default());
+            missing.retain(|it| discriminant(it) != discriminant(&command));
         }
         if missing.is_empty() {
             return;

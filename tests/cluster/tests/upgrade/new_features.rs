@@ -97,11 +97,10 @@ async fn the_command_of_each_release_reads_everything_and_works() {
                 mixed.ferry(&format!("work {queue}{registration} --drain -- cat")).await;
                 let state = mixed.client.get(&format!("/v1/tasks/{}", task.trim())).await;
                 // A queue of SQS keeps no finished tasks.
-                assert!(
-                    state.body["state"] == "succeeded" || state.status == 404,
-                    "{}",
-                    state.text
-                );
+                match queue {
+                    "Sqs" => assert_eq!(state.status, 404, "{}", state.text),
+                    _ => assert_eq!(state.body["state"], "succeeded", "{}", state.text),
+                }
             }
         }
     }
