@@ -1,4 +1,4 @@
-//! Delivers tasks to a URL. `docs/guides/push.md` has the rules.
+//! Delivers tasks to a URL. `docs/reference/push.md` has the rules.
 //!
 //! [`Pusher`] is the handler of an ordinary worker. `target` and `credentials` build the request,
 //! `response` turns the answer into an outcome, and `throttle` sets the concurrency of the worker.

@@ -1,4 +1,4 @@
-//! Moves rows from an outbox table in PostgreSQL to a cluster. `docs/guides/outbox.md` has the rules.
+//! Moves rows from an outbox table in PostgreSQL to a cluster. See `docs/reference/outbox.md`.
 //!
 //! 1. A pass is one transaction: it takes the lock of the table, reads the oldest rows, sends them,
 //!    and deletes those that the cluster has confirmed.

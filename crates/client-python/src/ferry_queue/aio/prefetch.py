@@ -1,6 +1,6 @@
 """Keeps the tasks that a worker has fetched ahead, and decides how many more it fetches.
 
-`docs/guides/jobs.md` has the rules, which all libraries share.
+`docs/reference/jobs.md` has the rules, which all libraries share.
 """
 
 from __future__ import annotations

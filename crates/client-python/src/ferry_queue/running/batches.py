@@ -1,4 +1,4 @@
-"""Collects attempts into batches. `docs/guides/jobs.md` has the rules of all libraries."""
+"""Collects attempts into batches. `docs/reference/jobs.md` has the rules of all libraries."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-//! Collects jobs into batches. `docs/guides/jobs.md` has the rules of all libraries.
+//! Collects jobs into batches. `docs/reference/jobs.md` has the rules of all libraries.
 //!
 //! The attempt of one job polls the call, which thus runs inside hooks like any other. If that
 //! attempt is dropped, the next one continues the call. The last one drops it.
