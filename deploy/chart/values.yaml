@@ -75,6 +75,8 @@ backup:
   # Variables such as AWS_REGION and AWS_ENDPOINT_URL, and a Secret with more, such as the credentials.
   env: {}
   envSecret: ""
+  # For a provider with an authority of its own: a Secret with the file authority.pem.
+  authoritySecret: ""
   # For credentials from a role, instead of a Secret.
   serviceAccountName: ""
   resources:

@@ -7,6 +7,7 @@ import socket
 import socketserver
 import subprocess
 import threading
+import uuid
 
 import httpx
 import pytest
@@ -25,7 +26,7 @@ def cluster():
 def shell(terminal, bucket, cluster):
     """Has a key that may only take backups in `$KEY`."""
     terminal.env |= bucket.env() | {"FERRY_SERVER": cluster.url(1)}
-    terminal.run(f"ferry api-keys create k{id(terminal)} --backup > backup.key")
+    terminal.run(f"ferry api-keys create k{uuid.uuid4().hex} --backup > backup.key")
     terminal.env["KEY"] = "--api-key-file backup.key"
     return terminal
 

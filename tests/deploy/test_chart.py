@@ -79,6 +79,19 @@ def test_values_arrive_as_they_were_written(terminal):
     }
 
 
+@pytest.mark.parametrize("restore", [False, True])
+def test_the_pods_for_s3_get_its_authority(terminal, restore):
+    objects = render(terminal, restore=restore, backup={"url": "s3://a/", "authoritySecret": "ca"})
+    pod = (
+        objects["Pod"] if restore else objects["CronJob"]["spec"]["jobTemplate"]["spec"]["template"]
+    )
+    (container,) = pod["spec"]["containers"]
+    mount, volume = container["volumeMounts"][-1], pod["spec"]["volumes"][-1]
+    assert volume == {"name": mount["name"], "secret": {"secretName": "ca"}}
+    path = f"{mount['mountPath']}/authority.pem"
+    assert {"name": "SSL_CERT_FILE", "value": path} in container["env"]
+
+
 def test_the_network_policy_admits_the_pods_of_the_chart_and_keeps_the_port_of_the_nodes(terminal):
     shop = {"namespaceSelector": {"matchLabels": {"name": "shop"}}}
     values = {"backup": {"url": "s3://a/"}, "relay": {"shop": {}}}

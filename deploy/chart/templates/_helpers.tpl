@@ -65,6 +65,9 @@ terminationMessagePolicy: FallbackToLogsOnError
 {{- range $name, $value := .Values.backup.env }}
   - { name: {{ quote $name }}, value: {{ include "ferry.literal" $value }} }
 {{- end }}
+{{- if .Values.backup.authoritySecret }}
+  - { name: SSL_CERT_FILE, value: /etc/s3/authority.pem }
+{{- end }}
 {{- with .Values.backup.envSecret }}
 envFrom:
   - secretRef: { name: {{ quote . }} }

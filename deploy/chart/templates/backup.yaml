@@ -43,6 +43,9 @@ spec:
                 - { name: keys, mountPath: /etc/ferry, readOnly: true }
                 # Holds the backup while it is verified.
                 - { name: tmp, mountPath: /tmp }
+                {{- if .Values.backup.authoritySecret }}
+                - { name: s3, mountPath: /etc/s3, readOnly: true }
+                {{- end }}
           volumes:
             - name: keys
               projected:
@@ -55,4 +58,7 @@ spec:
                       items: [{ key: authority.pem, path: authority.pem }]
             - name: tmp
               emptyDir: {}
+            {{- with .Values.backup.authoritySecret }}
+            - { name: s3, secret: { secretName: {{ quote . }} } }
+            {{- end }}
 {{- end }}

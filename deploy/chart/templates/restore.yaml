@@ -18,7 +18,7 @@ spec:
     - name: restore
       {{- include "ferry.container" . | nindent 6 }}
       command: [sleep, "86400"]
-      {{- if .Values.backup.env }}
+      {{- if or .Values.backup.env .Values.backup.authoritySecret }}
       env:
       {{- end }}
       {{- include "ferry.s3" . | indent 6 }}
@@ -27,9 +27,15 @@ spec:
       volumeMounts:
         - { name: data, mountPath: /var/lib/ferry }
         - { name: nodes, mountPath: /etc/ferry, readOnly: true }
+        {{- if .Values.backup.authoritySecret }}
+        - { name: s3, mountPath: /etc/s3, readOnly: true }
+        {{- end }}
   volumes:
     - name: data
       persistentVolumeClaim: { claimName: data-{{ $name }}-0 }
     - name: nodes
       secret: { secretName: {{ $name }}-nodes, defaultMode: 288 }
+    {{- with .Values.backup.authoritySecret }}
+    - { name: s3, secret: { secretName: {{ quote . }} } }
+    {{- end }}
 {{- end }}

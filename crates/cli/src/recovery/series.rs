@@ -103,11 +103,18 @@ fn short(disk: u64) -> u32 {
     u32::try_from(disk >> 32).expect("the rest has 32 bits")
 }
 
-/// Returns the last backup with each disk in its name, newest first.
+/// Returns the backups that may be the last of a cluster, newest first. If times and indexes disagree,
+/// a clock was set back, or the disks were copied.
 pub(super) fn newest(mut all: Vec<Member>) -> Vec<Member> {
     all.sort();
-    let last: BTreeMap<_, _> = all.into_iter().map(|member| (member.disk, member)).collect();
-    let mut last: Vec<_> = last.into_values().collect();
+    let mut latest_times = BTreeMap::new();
+    let mut last = Vec::new();
+    for member in all.into_iter().rev() {
+        if latest_times.get(&member.disk).is_none_or(|time| *time < member.time) {
+            latest_times.insert(member.disk, member.time);
+            last.push(member);
+        }
+    }
     last.sort_by_key(|member| Reverse(member.time));
     last
 }
@@ -136,6 +143,14 @@ mod tests {
         ] {
             assert_eq!(Member::named(other), None, "{other}");
         }
+    }
+
+    #[test]
+    fn a_later_backup_with_a_lower_index_is_offered_too() {
+        let [old, original, copy] =
+            [(1, 10), (2, 32), (3, 17)].map(|(second, index)| member(second, "a", index, &[1]));
+        assert_eq!(newest(vec![old.clone(), original.clone()]), std::slice::from_ref(&original));
+        assert_eq!(newest(vec![old, original.clone(), copy.clone()]), [copy, original]);
     }
 
     /// Clusters with one name write to one folder. Their clocks jump, and they replace their disks.
