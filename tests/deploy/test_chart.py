@@ -92,6 +92,13 @@ def test_the_pods_for_s3_get_its_authority(terminal, restore):
     assert {"name": "SSL_CERT_FILE", "value": path} in container["env"]
 
 
+def test_the_pod_of_push_outlasts_its_requests(terminal):
+    push = {"mail": {"queue": "mail", "url": "http://web", "timeoutSeconds": 900}}
+    pod = render(terminal, push=push)["Deployment"]["spec"]["template"]["spec"]
+    assert pod["containers"][0]["command"][-2:] == ["--timeout", "900s"]
+    assert pod["terminationGracePeriodSeconds"] > 900
+
+
 def test_the_network_policy_admits_the_pods_of_the_chart_and_keeps_the_port_of_the_nodes(terminal):
     shop = {"namespaceSelector": {"matchLabels": {"name": "shop"}}}
     values = {"backup": {"url": "s3://a/"}, "relay": {"shop": {}}}

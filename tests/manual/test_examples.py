@@ -114,8 +114,9 @@ def test_the_python_files_pass_ruff(tmp_path):
         blocks = blocks_of(page)
         for name in {block.file_name for block in blocks if block.file_name}:
             parts = [block.text for block in blocks if block.file_name == name]
-            (tmp_path / name).write_text("\n\n".join(parts))
-    assert (tmp_path / "worker.py").exists()
+            (folder := tmp_path / Path(page).stem).mkdir(exist_ok=True)
+            (folder / name).write_text("\n\n".join(parts))
+    assert (tmp_path / "workers/worker.py").exists()
     options = ["--no-cache", "--config", ROOT / ".ruff.toml", tmp_path]
     for command in (["check", "--extend-select", "ANN"], ["format", "--diff"]):
         subprocess.run([sys.executable, "-m", "ruff", *command, *options], check=True)

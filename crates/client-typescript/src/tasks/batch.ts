@@ -1,4 +1,4 @@
-/** Functions for many jobs at once. `docs/guides/jobs.md` has the rules of all libraries. */
+/** Functions for many jobs at once. `docs/reference/jobs.md` has the rules of all libraries. */
 
 import { AsyncResource } from "node:async_hooks";
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";

@@ -1,7 +1,7 @@
 /**
  * Keeps the jobs that a worker has fetched ahead, and decides how many more it fetches.
  *
- * `docs/guides/jobs.md` has the rules, which all libraries share.
+ * `docs/reference/jobs.md` has the rules, which all libraries share.
  */
 
 import { performance } from "node:perf_hooks";
