@@ -48,6 +48,7 @@ const CRATES: &[(&str, &[&str])] = &[
     ("relay", &["types", "api", "tls", "client"]),
     ("local-cluster", &["system"]),
     ("bench", &["types", "system", "api", "tls", "client", "local-cluster"]),
+            "tls",
     ("prove", &["types", "system", "tls", "local-cluster"]),
     (
         "cli",
@@ -74,6 +75,7 @@ const HEAVY_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("openraft", &["replica"]),
     ("rustls", &["tls"]),
     ("rcgen", &["cli"]),
+    ("object_store", &["cli"]),
     ("axum", &["server"]),
     ("reqwest", &["client", "prove", "push"]),
     ("tokio-postgres", &["relay"]),
