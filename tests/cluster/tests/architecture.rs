@@ -48,7 +48,6 @@ const CRATES: &[(&str, &[&str])] = &[
     ("relay", &["types", "api", "tls", "client"]),
     ("local-cluster", &["system"]),
     ("bench", &["types", "system", "api", "tls", "client", "local-cluster"]),
-            "tls",
     ("prove", &["types", "system", "tls", "local-cluster"]),
     (
         "cli",
@@ -56,6 +55,7 @@ const CRATES: &[(&str, &[&str])] = &[
             "types",
             "system",
             "api",
+            "tls",
             "client",
             "dashboard",
             "server",
