@@ -58,7 +58,7 @@ impl<'a> Grants<'a> {
         let access = match needs.into() {
             Needs::Access(access) => access,
             Needs::Backup if api_key.settings.backup => return Ok(()),
-            Needs::Backup => return Err(self.forbidden("backup", "")),
+            Needs::Backup => return Err(self.forbidden("admin or backup", "")),
         };
         let (is_allowed, permission, queues) = match access {
             Access::Open
