@@ -1,4 +1,4 @@
-"""What the tests in Kubernetes share."""
+"""Steps and checks that the tests in Kubernetes share."""
 
 import contextlib
 import json

@@ -45,7 +45,7 @@ class Terminal:
         self.folder = folder
         self.env = os.environ | {"HOME": str(folder), "SAVED_VARIABLES": str(folder / "variables")}
         self.messages = ""
-        """What all commands have written to stderr."""
+        """The stderr of all commands."""
         self._groups = []
         (folder / "deploy").symlink_to(REPOSITORY / "deploy")
 

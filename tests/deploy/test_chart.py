@@ -1,4 +1,4 @@
-"""What Helm makes of the chart without a cluster."""
+"""Renders the chart with Helm, without a cluster."""
 
 import json
 import shutil
