@@ -60,7 +60,7 @@ def back_up_with_the_timer(machine):
 
 
 def back_up_to_s3(machine, folder):
-    """The same timer keeps one backup in a bucket, also while the bucket refuses uploads."""
+    """Checks that the timer keeps one backup in a bucket, also if uploads fail."""
     with Bucket(folder, prefix=machine.in_network) as bucket:
         (machine.root / "dist/s3.env").write_text(bucket.env_file())
         machine.run(CLIENT + commands("s3.md", "Every hour with systemd").replace("=48", "=1"))

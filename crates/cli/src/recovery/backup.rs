@@ -100,7 +100,7 @@ impl Backup {
     }
 }
 
-/// Tells the user and the cluster that a backup is stored.
+/// Prints the result, and records the time of the backup in the cluster.
 async fn announce(global: &Global, client: &Client, report: &Report, bytes: u64, name: &str) {
     let (tasks, queues) = (output::tasks(report.tasks), report.queues.len() as u64);
     eprintln!(
