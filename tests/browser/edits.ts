@@ -36,7 +36,7 @@ const options = {
   lease_ms: 3_000, time_limit_ms: 4_000, ttl_ms: 5_000_000, type: " two\nlines ", key: "k", locks: ["disk"],
   retry: { initial_ms: 10, multiplier: 1.5, max_ms: 100, jitter: 0.2 }, labels: { payload: "a" },
   unique: { key: "u", until: 1 }, depends_on: [first.id], on_dependency_failure: "run",
-  resources: { gpu: 1 }, selector: { zone: "a" }, on_failure: true, on_cancel: true, unique_ends: "death",
+  resources: { gpu: 1 }, selector: { zone: "a" }, on_failure: true, on_cancel: true, undo: true, unique_ends: "death",
 };
 const fields = Object.keys((await api("GET", "/openapi.json")).components.schemas.NewTask.properties);
 assert.deepEqual(fields.sort(), [...Object.keys(options), "payload", "payload_base64", "delay_ms"].sort());

@@ -21,7 +21,7 @@ FREQUENCIES = {
     **dict.fromkeys(["error", "force", "max", "max_attempts", "on_conflict"], (0.1, 0.5)),
     **dict.fromkeys(["after", "decline_ms", "depends_on", "max_lost_leases"], (0.1, 0.4)),
     **dict.fromkeys(
-        ["key", "key_rate", "from", "on_cancel", "on_failure", "unique_ends"], (0.05, 0.4)
+        ["key", "key_rate", "from", "on_cancel", "on_failure", "undo", "unique_ends"], (0.05, 0.4)
     ),
     **dict.fromkeys(["on_loss", "retroactive_ttl", "stay", "yield_after"], (0.1, 0.6)),
     **dict.fromkeys(["output", "output_offset", "report"], (0.1, 0.8)),

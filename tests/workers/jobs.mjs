@@ -38,6 +38,7 @@ async function run({ do: action, text, queue }, { signal }) {
   if (action === "fail") throw new ConnectionError(text);
   if (action === "fail otherwise") throw new RangeError(text);
   if (action === "give up") throw new NonRetryableError(text);
+  if (action === "give up unless" && !existsSync(text)) throw new NonRetryableError(text);
   if (action === "retry later") throw new RetryAfter("1h", { cause: new ConnectionError(text) });
   if (action === "snooze") throw new Snooze("1h");
   if (action === "crash") throw text;
@@ -90,15 +91,21 @@ async function resultOf(step, task) {
   }
 }
 
-const follow = ferry.task({
-  name: "follow",
-  async run({ steps }, task) {
-    const values = [];
-    for (const step of steps)
-      if (!step.version || step.version === (env.VERSION ?? "1")) values.push(await resultOf(step, task));
-    return values;
-  },
-});
+async function takeAll({ steps }, task) {
+  const values = [];
+  for (const step of steps)
+    if (!step.version || step.version === (env.VERSION ?? "1")) values.push(await resultOf(step, task));
+  return values;
+}
+
+async function undoRuns(script, task) {
+  const runs = (await task.recordedRuns()).map(({ name }) => name);
+  await takeAll(script.undo, task);
+  report("undone", { id: task.failure.id, runs });
+}
+
+const follow = ferry.task({ name: "follow", run: takeAll });
+if (env.SAGA) ferry.task({ name: "saga", run: takeAll, undo: undoRuns });
 const echo = ferry.task({ name: "echo", run: (value) => value });
 const obey = ferry.task({
   name: "obey",

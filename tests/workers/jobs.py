@@ -78,6 +78,8 @@ async def obey(order):
             raise ValueError(text)
         case "give up":
             raise NonRetryableError(text)
+        case "give up unless" if not Path(text).exists():  # noqa: ASYNC240
+            raise NonRetryableError(text)
         case "retry later":
             raise RetryAfter(3600) from ConnectionError(text)
         case "snooze":
@@ -174,6 +176,15 @@ async def bulk(tasks, orders):
     return outcomes
 
 
+async def undo_runs(task: Context, script):
+    """Follows the script in `undo`, and then reports the runs of its job."""
+    names = [it.name for it in await task.afailed_results()]
+    await follow.function(task, script["undo"])
+    report("undone", id=task.failure.id, runs=names)
+
+
+if "SAGA" in os.environ:
+    app.task(name="saga")(follow.function).undo(undo_runs)
 if side_slots := os.environ.get("SIDE_SLOTS"):
     app.task(name="side", queue=SIDE)(obey.function)
 if option := os.environ.get("SIDE_SHARED"):

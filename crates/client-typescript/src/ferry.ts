@@ -170,24 +170,25 @@ export class Ferry {
       run: (input: Parsed, task: TaskContext) => unknown;
       onFailure?: EndHandler<Parsed>;
       onCancel?: EndHandler<Parsed>;
+      undo?: EndHandler<Parsed>;
     },
   ): void {
-    checkNames(functions, ["run", "onFailure", "onCancel"]);
+    checkNames(functions, ["run", "onFailure", "onCancel", "undo"]);
     const { declaration } = task;
     if (declaration.batch) throw new TypeError(`${task.name} takes batches, and has its function`);
     if (typeof functions.run !== "function")
       throw new TypeError(`run of ${task.name} must be a function, not ${inspect(functions.run)}`);
-    for (const option of ["onFailure", "onCancel"] as const)
+    for (const option of ["onFailure", "onCancel", "undo"] as const)
       if (Boolean(functions[option]) !== Boolean(declaration[option]))
         throw new TypeError(
           `${task.name} needs both ${option}: true where it is declared and the function here, or neither`,
         );
-    const [{ run, onFailure, onCancel }] = split({
+    const [{ run, onFailure, onCancel, undo }] = split({
       name: task.name,
       spread: declaration.spread,
       ...functions,
     } as AnyDefinition);
-    Object.assign(declaration, { run, onFailure, onCancel });
+    Object.assign(declaration, { run, onFailure, onCancel, undo });
   }
 
   /** Returns the task with a name. If another program declares it, nothing is checked. */

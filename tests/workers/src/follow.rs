@@ -31,6 +31,14 @@ pub(crate) async fn report_runs(task: Context<State>, _: Value) -> Result<(), Bo
     Ok(())
 }
 
+pub(crate) async fn undo_runs(task: Context<State>, script: Value) -> Result<(), BoxError> {
+    let names: Vec<_> = task.recorded_runs().await?.into_iter().map(|it| it.name).collect();
+    follow(task.clone(), script["undo"].clone()).await?;
+    let id = task.failure().and_then(|it| it.id);
+    println!("{}", json!({"kind": "undone", "id": id, "runs": names}));
+    Ok(())
+}
+
 pub(crate) fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }

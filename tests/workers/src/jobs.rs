@@ -14,7 +14,7 @@ use ferry_client::tasks::{
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use crate::follow::{FOLLOW, follow, report_runs};
+use crate::follow::{FOLLOW, follow, report_runs, undo_runs};
 
 pub(crate) type State = Arc<OnceLock<WorkerHandle>>;
 pub(crate) type Outcome = Result<Value, BoxError>;
@@ -23,6 +23,7 @@ const ECHO: Task<Value, Value> = Task::new("echo");
 const OBEY: Task<Value, Value> = Task::new("obey");
 const SIDE: Task<Value, Value> = Task::new("side");
 const BULK: Task<Value, Value> = Task::new("bulk");
+const SAGA: Task<Value, Value> = Task::new("saga");
 const UNDO: Task<Value> = Task::new("undo");
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -76,6 +77,9 @@ fn tasks(queue: &str, state: State) -> AppBuilder<State> {
         // Only the jobs that ask for it have the handler, so that the others run on old clusters.
         .task(FOLLOW.run(follow).on_cancel(report_runs).options(Options::new().on_cancel(false)))
         .task(UNDO.run(undo));
+    if variable::<u32>("SAGA").is_some() {
+        app = app.task(SAGA.run(follow).undo(undo_runs));
+    }
     if variable::<u32>("SIDE_SLOTS").is_some() {
         app = app.task(SIDE.run(obey).options(in_side_queue.clone()));
     }
@@ -147,6 +151,9 @@ pub(crate) async fn obey(task: Context<State>, order: Value) -> Outcome {
         "fail" => return Err(error().into()),
         "fail otherwise" => return Err(text.into()),
         "give up" => return Err(TaskError::non_retryable(text).into()),
+        "give up unless" if !Path::new(text).exists() => {
+            return Err(TaskError::non_retryable(text).into());
+        }
         "retry later" => return Err(TaskError::retry_after(HOUR, error()).into()),
         "snooze" => return Err(TaskError::snooze(HOUR).into()),
         "crash" => panic!("{text}"),

@@ -125,6 +125,13 @@ pub struct TaskDocument {
         deserialize_with = "json::or_default"
     )]
     pub on_cancel: bool,
+    /// True if its failure task undoes its work.
+    #[serde(
+        default,
+        skip_serializing_if = "std::ops::Not::not",
+        deserialize_with = "json::or_default"
+    )]
+    pub undo: bool,
     /// The resources that the task uses while it is leased.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty", with = "Resources")]
     pub resources: BTreeMap<String, u64>,
@@ -140,6 +147,10 @@ pub struct TaskDocument {
     pub firing: Option<FiringDocument>,
     /// The task that has died, expired or been cancelled, if this is a failure task.
     pub failed: Option<FailedTask>,
+    /// True if a task with `undo` has had its failure task. If it runs again, its worker must first
+    /// release it with `start_over`. Until then, it gets no further failure task.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub undone: bool,
     /// The number of its records; left out if it is 0.
     #[serde(default, skip_serializing_if = "json::is_zero")]
     pub records: u32,
@@ -207,6 +218,7 @@ impl TaskDocument {
             unique_ends: self.unique_ends,
             on_failure: self.on_failure,
             on_cancel: self.on_cancel,
+            undo: self.undo,
             depends_on: self.depends_on,
             on_dependency_failure: self.on_dependency_failure,
             resources: self.resources,

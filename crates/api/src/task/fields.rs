@@ -113,6 +113,14 @@ pub struct NewTask {
         deserialize_with = "json::or_default"
     )]
     pub on_cancel: bool,
+    /// Sets `on_failure` and `on_cancel` for a failure task that undoes the work of this task, which
+    /// then is `undone`. Its unfinished and dead children are cancelled. Needs format level 4.
+    #[serde(
+        default,
+        skip_serializing_if = "std::ops::Not::not",
+        deserialize_with = "json::or_default"
+    )]
+    pub undo: bool,
     /// The resources that the task uses while it is leased. Only registered workers with enough
     /// free resources get the task. Use few different combinations of `resources` and `selector`:
     /// to find a task for a worker, Ferry checks at most 1,000 of them.
@@ -186,7 +194,7 @@ impl NewTask {
         if self.unique_ends.is_some() && self.unique.is_none() {
             return Err(InvalidField::new("unique_ends", "needs `unique`"));
         }
-        if self.on_failure || self.on_cancel {
+        if self.on_failure || self.on_cancel || self.undo {
             check_optional(
                 "type",
                 self.task_type.as_deref(),

@@ -18,6 +18,7 @@ export interface Recorded {
   readonly stopping: AbortSignal | undefined;
   readonly limitMs: number;
   readonly hasCancelHandler: boolean;
+  isForbidden: boolean;
   readonly holder: { lose(code: Interrupted["code"], reason: string): void };
   readonly interruption: Interrupted | undefined;
   readonly mayHaveStopped: boolean;
@@ -238,6 +239,7 @@ export class Recorder {
       return new OldCluster(new FerryError(`durable steps need format level 3 on all nodes: ${error.message}`));
     if (hasCode(error, "lease_lost", "lease_not_found", "wrong_state"))
       return this.#lost(error.problem.state === "cancelled" ? "cancelled" : "lease_lost");
+    this.#attempt.isForbidden ||= hasCode(error, "forbidden");
     const isFinal = error.status === 400 || hasCode(error, "precondition_failed", "body_too_large");
     return isFinal ? unrecordable(error.message) : new Halt(error);
   }

@@ -9,14 +9,15 @@ import type { Declaration, DefinitionFor } from "./task.js";
 export type AnyDefinition = { input?: Schema | undefined } & DefinitionFor<TaskContext, unknown, unknown>;
 
 export function split(definition: AnyDefinition): [Declaration, Options] {
-  const { name, input, run, spread = false, onFailure, onCancel, retryOn, ...options } = definition;
+  const { name, input, run, spread = false, onFailure, onCancel, undo, retryOn, ...options } = definition;
   if (typeof name !== "string" || name === "")
     throw new TypeError('a task needs a name, as in ferry.task({ name: "welcome", run })');
   if (run !== undefined && typeof run !== "function")
     throw new TypeError(`run of ${name} must be a function, not ${inspect(run)}`);
-  for (const [option, handler] of Object.entries({ onFailure, onCancel }))
+  for (const [option, handler] of Object.entries({ onFailure, onCancel, undo }))
     if (!["undefined", "boolean", "function"].includes(typeof handler))
       throw new TypeError(`${option} of ${name} must be a function or true, not ${inspect(handler)}`);
+  if (undo && (onFailure || onCancel)) throw new TypeError(`undo of ${name} replaces onFailure and onCancel`);
   if (input !== undefined && !input?.["~standard"])
     throw new TypeError(`input of ${name} must be a Standard Schema, such as one of Zod`);
   if (spread && run) throw new TypeError(`${name} has run, so it gets one input and cannot have spread`);
@@ -28,6 +29,7 @@ export function split(definition: AnyDefinition): [Declaration, Options] {
       spread,
       onFailure,
       onCancel,
+      undo,
       isRetried: retryOn === undefined ? undefined : predicateOf(name, retryOn),
     },
     options,
@@ -42,7 +44,8 @@ export function areRunnable(tasks: readonly { declaration: Declaration }[]): boo
 export function withFailureHandlers(tasks: readonly { declaration: Declaration }[]): Map<string, Declaration> {
   const all = new Map<string, Declaration>();
   for (const { declaration } of tasks) {
-    const { input, onFailure, onCancel } = declaration;
+    const { input, undo } = declaration;
+    const [onFailure, onCancel] = [undo || declaration.onFailure, undo || declaration.onCancel];
     const name = failureTypeOf(declaration.name);
     all.set(declaration.name, declaration);
     const run = (value: unknown, task: HandlerContext): unknown => {

@@ -78,6 +78,8 @@ export type DefinitionFor<Own, Input, Result> = Options & {
   onFailure?: (Own extends TaskContext ? EndHandler<Input> : FailureHandler<Input>) | boolean | undefined;
   /** Runs after a job was cancelled. With `true`, another program or `implement` provides the function. */
   onCancel?: EndHandler<Input> | boolean | undefined;
+  /** Undoes a job, in place of `onFailure` and `onCancel`. A retry of the job waits for it, and then starts over. */
+  undo?: EndHandler<Input> | boolean | undefined;
   /** Classes of errors, or a function that accepts some. Other errors make the job dead at once. */
   retryOn?: readonly (abstract new (...parameters: never) => unknown)[] | ((error: unknown) => boolean) | undefined;
   /** For a function in Python with several parameters: passes the items or fields of the input as its arguments. */
@@ -101,6 +103,7 @@ export interface Declaration {
   spread: boolean;
   onFailure?: EndHandler<unknown> | boolean | undefined;
   onCancel?: EndHandler<unknown> | boolean | undefined;
+  undo?: EndHandler<unknown> | boolean | undefined;
   isRetried?: ((error: unknown) => boolean) | undefined;
   batch?: Batch | undefined;
 }
@@ -137,11 +140,13 @@ export class Task<in Input, out Result> {
 
   /** @internal Returns a new task without its payload. */
   newTask(): Api["NewTask"] {
+    const { onFailure, onCancel, undo } = this.declaration;
     return {
       type: this.name,
       ...taskFields(this.settings),
-      on_failure: this.declaration.onFailure ? true : undefined,
-      on_cancel: this.declaration.onCancel ? true : undefined,
+      on_failure: onFailure || undo ? true : undefined,
+      on_cancel: onCancel || undo ? true : undefined,
+      undo: undo ? true : undefined,
     };
   }
 

@@ -6,7 +6,7 @@ import { type Interrupted, NonRetryableError, RequestRejected } from "../errors.
 import type { Collector } from "../tasks/batch.js";
 import type { HandlerContext, RecordedRun } from "../tasks/context.js";
 import { around } from "../tasks/hooks.js";
-import { inStep, type Outcome, ofError, ofRefusal, ofResult, RELEASED } from "../tasks/outcome.js";
+import { inStep, type Outcome, ofError, ofRefusal, ofResult, RELEASED, STARTED_OVER } from "../tasks/outcome.js";
 import { type Call, callOf, copyOf, inputOf } from "../tasks/payload.js";
 import { documentOf, resultsOf } from "../tasks/results.js";
 import { validate } from "../tasks/schema.js";
@@ -43,6 +43,8 @@ export class Attempt {
   attemptsOfQueue: number | undefined;
   /** Set if this worker cannot call the function, whatever a hook does with the error. */
   refusal: { error: unknown } | undefined;
+  /** True if its API key does not allow a step. Another worker may have the permission, or this one may get it. */
+  isForbidden: boolean = false;
   declaration: Declaration | undefined;
   /** Aborted once its worker has begun to stop. */
   stopping: AbortSignal | undefined;
@@ -168,6 +170,7 @@ export class Attempt {
   /** Runs the task, and returns how its lease must be settled. Never throws. */
   perform(ferry: Host, tasks: ReadonlyMap<string, Declaration>, deployWaitMs: number): Promise<Outcome> {
     const { name } = this.context;
+    if (this.task.undone) return Promise.resolve(STARTED_OVER);
     // A function that stops because the worker does has neither failed nor succeeded.
     return this.run(ferry, tasks).then(
       (result) => {
@@ -181,7 +184,7 @@ export class Attempt {
         this.live?.stop();
         if (this.hasCancelHandler) return this.#startCancelHandler(ferry);
         if (this.interruption) return RELEASED;
-        if (this.refusal) return ofRefusal(error, deployWaitMs);
+        if (this.refusal || this.isForbidden) return ofRefusal(error, deployWaitMs);
         const outcome = this.outcome?.action === "nack" ? this.outcome : ofError(error, tasks.get(name)?.isRetried);
         return this.#pass?.failedStep ? inStep(outcome, this.#pass.failedStep) : outcome;
       },

@@ -166,8 +166,10 @@ impl Records {
     fn start_next(&self) -> Option<TaskDocument> {
         let mut tasks = lock(&self.tasks);
         let has_succeeded = |id| tasks.get(id).is_none_or(|it| it.state == TaskState::Succeeded);
-        let mut ready = tasks.values().filter(|job| job.state == TaskState::Ready);
-        let id = ready
+        let ready = || tasks.values().filter(|job| job.state == TaskState::Ready);
+        let is_handled = |id| ready().any(|it| it.failed.as_ref().is_some_and(|it| it.id == id));
+        let id = ready()
+            .filter(|job| !(job.undone && is_handled(Some(job.id))))
             .find(|job| {
                 job.on_dependency_failure == OnDependencyFailure::Run
                     || job.depends_on.iter().all(has_succeeded)
@@ -219,7 +221,8 @@ impl Records {
             (Some(job.id), job.task_type.clone(), 1, job.last_error);
         let own = job
             .task_type
-            .filter(|_| if failed.cancelled { job.on_cancel } else { job.on_failure })
+            .filter(|_| job.undo || if failed.cancelled { job.on_cancel } else { job.on_failure })
+            .filter(|_| !job.undone)
             .map(|name| (name + FAILURE_SUFFIX, job.payload));
         let of_workflow = job
             .workflow

@@ -142,6 +142,22 @@ impl<S: Clone + Send + Sync + 'static, E> Definition<S, E> {
         }
     }
 
+    /// Sets the function that undoes the work of a job that has died, expired or been cancelled. It
+    /// replaces `on_failure` and `on_cancel`. A retry of the job waits for it, and then starts over.
+    /// All nodes need format level 4.
+    pub fn undo<I, X, F>(self, handler: impl Fn(Context<S>, I) -> F + Send + Sync + 'static) -> Self
+    where
+        I: DeserializeOwned + Send + 'static,
+        X: Into<BoxError> + 'static,
+        F: Future<Output = Result<(), X>> + Send + 'static,
+    {
+        let handler = Arc::new(handler);
+        let copy = handler.clone();
+        Self { options: self.options.undo(true), ..self }
+            .on_failure(move |task, input| handler(task, input))
+            .on_cancel(move |task, input| copy(task, input))
+    }
+
     /// Returns the task and its failure task, each with the type of its jobs.
     pub(super) fn bind(
         self,

@@ -85,6 +85,8 @@ impl Options {
         on_failure(is_wanted: bool) ["on_failure"] = is_wanted;
         /// Asks for a handler of cancellations that another program has.
         on_cancel(is_wanted: bool) ["on_cancel"] = is_wanted;
+        /// Asks for a handler that another program has, and that undoes the job.
+        undo(is_wanted: bool) ["undo"] = is_wanted;
         /// Adds a label for finding the job.
         label(name: &str, value: &str) ["labels"][name] = value;
         /// Jobs that must succeed first.

@@ -21,6 +21,7 @@ structs_with_default! {
 
 fields! {
     ApiKeyDocument { backup: bool }
+    TaskDocument { undo: bool, undone: bool }
     RecordedRun { name: String, occurrence: u32, value: serde_json::Value }
     MoveList { moves: Vec<MoveStatus> }
     MoveStatus {
@@ -37,7 +38,7 @@ methods! {
         failed_records(&Client, LeaseId) -> Request<RecordList>;
     }
     Client { watch(&Client, TaskId) -> Watch; types(&Client, &TypesQuery) -> Request<TypeList>; }
-    Options { on_cancel(Options, bool) -> Options; }
+    Options { on_cancel(Options, bool) -> Options; undo(Options, bool) -> Options; }
     Route { is_for_backups(&Route) -> bool; describe_access(&Route) -> String; }
     Client { format_level(&Client) -> Option<u32>; }
     Builder { share_options(Builder, bool) -> Builder; }

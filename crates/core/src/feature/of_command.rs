@@ -249,6 +249,9 @@ fn of_task(NewTask { options, age_ms, .. }: &NewTask) -> Option<Feature> {
         return Some(Feature::StoredRequests);
     }
     let ends = options.unique.as_ref().is_some_and(|unique| unique.ends() != UniqueEnd::Unset);
+    if options.undo || options.undone {
+        return Some(Feature::StartOver);
+    }
     if options.on_cancel {
         return Some(Feature::CancelHandlers);
     }

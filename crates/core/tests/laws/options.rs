@@ -71,6 +71,7 @@ impl Options {
     fn add_to_task(&mut self, task: &mut NewTask) {
         task.options.on_failure = self.random.bool();
         task.options.on_cancel = self.random.bool();
+        task.options.undo = task.options.on_failure && task.options.on_cancel && self.random.bool();
         task.options.unique.iter_mut().for_each(|unique| unique.ends = self.random.i32(0..3));
     }
 
@@ -96,7 +97,8 @@ impl Options {
                 .map(|at| self.before[at].clone());
             check_unique_key(task);
             assert!(task.failed.is_none() || task.options.ttl_ms.is_none(), "{task:?} can expire");
-            if old.as_ref().is_some_and(|old| !old.state.is_finished()) {
+            old.iter().for_each(|old| check_undo(old, task, &tasks, &self.before));
+            if old.as_ref().is_some_and(|old| !old.state.is_finished() && !old.options.undone) {
                 check_failure_task(task, &tasks, applied);
             }
             let lease = task.lease.as_ref().map(|it| it.id);
@@ -147,4 +149,17 @@ fn check_failure_task(task: &TaskView, all: &[TaskView], applied: &Applied) {
     let may_be_gone =
         applied.changes.iter().any(|it| matches!(it, Change::DeleteTask(id) if *id > task.id));
     assert!(may_be_gone || all.iter().any(handles), "{task:?} has no failure task");
+}
+
+/// A task is undone from its failure task until it starts over, and gets no other meanwhile.
+fn check_undo(old: &TaskView, task: &TaskView, all: &[TaskView], before: &[TaskView]) {
+    let is_new_handler = |it: &&TaskView| {
+        it.failed.as_ref().is_some_and(|it| it.task == task.id.get() && it.shares_payload)
+            && before.last().is_some_and(|last| it.id > last.id)
+    };
+    let handlers = all.iter().filter(is_new_handler).count();
+    if task.options.undo && old.enqueued_at == task.enqueued_at {
+        assert!(handlers <= usize::from(!old.options.undone), "{task:?} is undone twice");
+        assert!(task.options.undone || !(old.options.undone || handlers > 0), "{task:?} hides it");
+    }
 }

@@ -133,6 +133,9 @@ fn check_lives(golden: &mut crate::Golden) {
     let unique =
         Some(Box::new(ferry_core::command::Unique { key: "k".into(), ..Default::default() }));
     golden.check(("row-former-unique-key", PastLeases { unique, ..PastLeases::default() }));
+    let handled =
+        ferry_core::command::TaskOptions { undo: true, undone: true, ..Default::default() };
+    golden.check(("row-undone", handled));
     golden.check(("row-failed-records", FailedTask { records, ..failed.clone() }));
     golden.check((
         "row-leftover-first",

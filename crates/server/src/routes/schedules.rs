@@ -96,7 +96,7 @@ impl Selected {
         let mut document = translate::schedule_document(self.view, offset);
         if request.is_legacy(&services.config.legacy_clients) {
             (document.task.on_failure, document.task.unique_ends) = (false, None);
-            document.task.on_cancel = false;
+            (document.task.on_cancel, document.task.undo) = (false, false);
         }
         if let Some(runs) = self.runs {
             let runs = runs.into_iter().map(|run| translate::schedule_run(run, offset));
@@ -124,6 +124,7 @@ fn put_schedule(
         let (new, old) = (&mut settings.task.options, &stored.task.options);
         new.on_failure |= old.on_failure;
         new.on_cancel |= old.on_cancel;
+        new.undo |= old.undo;
         if let Some((new, old)) =
             new.unique.as_mut().filter(|it| it.ends == 0).zip(old.unique.as_ref())
         {

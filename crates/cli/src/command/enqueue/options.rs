@@ -80,6 +80,9 @@ pub(super) struct TaskOptions {
     /// If the task is cancelled, enqueue one with the same payload and the type TYPE:failed
     #[arg(long)]
     on_cancel: bool,
+    /// Both of these, for a task TYPE:failed that undoes the work. A retry then starts over
+    #[arg(long)]
+    undo: bool,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -127,6 +130,7 @@ impl TaskOptions {
             }),
             on_failure: self.on_failure,
             on_cancel: self.on_cancel,
+            undo: self.undo,
             depends_on: self.depends_on.clone(),
             on_dependency_failure: match self.run_on_dependency_failure {
                 true => OnDependencyFailure::Run,

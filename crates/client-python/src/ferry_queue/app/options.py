@@ -60,6 +60,7 @@ class Options(TypedDict, total=False):
     unique_ends: Literal["start", "death"] | None
     on_failure: bool | None
     on_cancel: bool | None
+    undo: bool | None
     on_conflict: Literal["reject", "return", "replace"] | None
     max_delay: Duration | None
     labels: dict[str, str] | None
@@ -108,12 +109,14 @@ def task_fields(options: Options) -> dict[str, Any]:
     own: dict[str, Any] = {**options}
     for name in ("queue", "idempotency_key"):
         own.pop(name, None)
-    handlers = {name: own.pop(name, None) for name in ("on_failure", "on_cancel")}
+    handlers = {name: own.pop(name, None) for name in ("on_failure", "on_cancel", "undo")}
     for name, value in handlers.items():
         if not isinstance(value, bool | None):
             raise TypeError(
                 f"{name} must be True or False; declare a handler with @your_task.{name}"
             )
+    if handlers["undo"]:
+        handlers.update(on_failure=True, on_cancel=True)
     return {**TaskOptions(**own).fields(), **given(**handlers)}
 
 

@@ -124,8 +124,9 @@ class Step(Insertable, Generic[R]):
         """Returns the JSON of a new task, with more fields. None leaves one out."""
         self.task._check_is_current()
         fields = {"type": self.task.name, **self.task.fields, **fields}
-        if self.task.name + FAILED in self.task.app.tasks:
+        if handler := self.task.app.tasks.get(self.task.name + FAILED):
             fields.setdefault("on_failure", True)
+            fields.setdefault("undo", handler.undoes or None)
         if self.task.name + CANCELLED in self.task.app.tasks:
             fields.setdefault("on_cancel", True)
         head = encode_strictly(given(**fields))

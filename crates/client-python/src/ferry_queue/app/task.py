@@ -51,6 +51,7 @@ class TaskFunction(Generic[P, R]):
         self.name = name
         self.is_async = inspect.iscoroutinefunction(function)
         self.batch: Batch | None = None
+        self.undoes = False
         self._check = check
         self._origin = app._origins.get(name)
         self._retry_on: Callable[[BaseException], bool] | None = None
@@ -133,6 +134,15 @@ class TaskFunction(Generic[P, R]):
     def on_cancel(self, handler: Function) -> Function:
         """Declares the function that runs after a job was cancelled, like `on_failure`."""
         return self._declare_handler(handler, CANCELLED)
+
+    def undo(self, handler: Function) -> Function:
+        """Declares the function that undoes a job, in place of `on_failure` and `on_cancel`.
+
+        A retry of the job waits for that function, and then starts over.
+        """
+        self.on_cancel(self.on_failure(handler))
+        self.app.tasks[self.name + FAILED].undoes = True
+        return handler
 
     def is_retried(self, error: BaseException) -> bool:
         """Returns False if `retry_on` excludes an exception, and all members of a group."""

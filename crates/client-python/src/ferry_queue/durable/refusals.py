@@ -24,5 +24,7 @@ def refused(scheduler: Scheduler, attempt: Attempt, error: FerryError) -> None:
     elif is_too_old(error):
         scheduler.end(FerryError(f"durable steps need format level 3 on all nodes; {reason}"))
     else:
-        is_final = getattr(error, "code", "") in NEVER_ACCEPTED
-        scheduler.end((NonRetryableError if is_final else FerryError)(reason))
+        code = getattr(error, "code", "")
+        # Another worker may have the permission, or this one may get it.
+        attempt.is_declined |= code == "forbidden"
+        scheduler.end((NonRetryableError if code in NEVER_ACCEPTED else FerryError)(reason))

@@ -94,7 +94,7 @@ impl Records {
         let Some(job) = tasks.get_mut(&task).filter(|it| it.state == TaskState::Dead) else {
             return false;
         };
-        job.state = TaskState::Ready;
+        (job.state, job.undone) = (TaskState::Ready, job.undo);
         if let Some(parent) = job.parent
             && let Some(outcome) = memory.of(parent).iter().rfind(|it| it.task == Some(task))
         {
@@ -113,7 +113,7 @@ impl Records {
     pub(super) fn revive(&self, child: TaskId) {
         if let Some(job) = lock(&self.tasks)
             .get_mut(&child)
-            .filter(|it| it.on_failure && it.state == TaskState::Dead)
+            .filter(|it| (it.on_failure || it.undo) && it.state == TaskState::Dead)
         {
             job.state = TaskState::Cancelled;
         }
@@ -133,7 +133,8 @@ impl Records {
         let unused = signals.filter(|it| !request.taken.contains(&it.1)).map(|it| it.0);
         memory.records.insert(task, unused.collect());
         if let Some(job) = tasks.get_mut(&task) {
-            (job.state, job.payload) = (TaskState::Ready, Some(request.payload));
+            (job.state, job.undone) = (TaskState::Ready, false);
+            job.payload = request.payload.or(job.payload.take());
             job.enqueued_at = job.enqueued_at + Duration::from_millis(1);
         }
     }

@@ -214,6 +214,9 @@ fn rejected(error: Error) -> TaskError {
         || matches!(problem.code, Code::PreconditionFailed | Code::BodyTooLarge)
     {
         unrecordable(error)
+    } else if problem.code == Code::Forbidden {
+        // Another worker may have the permission, or this one may get it.
+        TaskError::decline(error)
     } else {
         TaskError::new(error)
     }

@@ -38,6 +38,8 @@ pub(crate) struct Rules {
     pub(crate) has_moved: bool,
     pub(crate) on_failure: bool,
     pub(crate) on_cancel: bool,
+    pub(crate) undo: bool,
+    pub(crate) undone: bool,
 }
 
 /// The options that refer to other things. Few tasks have them.
@@ -76,6 +78,8 @@ impl PackedOptions {
             has_moved,
             on_failure,
             on_cancel,
+            undo,
+            undone,
         } = options;
         let unique_key = unique.as_mut().map(|unique| std::mem::take(&mut unique.key));
         let first = [&key, &unique_key, &traceparent].map(Option::as_deref);
@@ -93,6 +97,8 @@ impl PackedOptions {
             has_moved,
             on_failure,
             on_cancel,
+            undo,
+            undone,
         };
         let links = Links { locks, depends_on, firing, imported_from };
         Some(Arc::new(Self {
@@ -126,6 +132,8 @@ impl PackedOptions {
             has_moved: rules.has_moved,
             on_failure: rules.on_failure,
             on_cancel: rules.on_cancel,
+            undo: rules.undo,
+            undone: rules.undone,
         };
         options.labels.extend(self.labels().map(|(name, value)| (name.into(), value.into())));
         options

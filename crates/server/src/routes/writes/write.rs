@@ -180,7 +180,7 @@ fn start_over(
     let command = StartOver {
         task: lease.task.get(),
         token: lease.token.get(),
-        payload: translate::json_bytes(start.payload),
+        payload: start.payload.map(translate::json_bytes).unwrap_or_default(),
         taken: start.taken,
         ..StartOver::default()
     };
