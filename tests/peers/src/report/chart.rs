@@ -73,7 +73,7 @@ mod tests {
         let mut results = Results::default();
         Case::all().for_each(|case| results.add(1, System::Ferry, case, Ok(outcome(1_234.0))));
         let svg = chart(&results);
-        assert_eq!(svg.matches(">1,234<").count(), PANELS.len());
+        assert_eq!(svg.matches(">1,200<").count(), PANELS.len());
         assert_eq!(svg.matches(">no result<").count(), 3 * PANELS.len());
     }
 }

@@ -32,7 +32,7 @@ pub(crate) fn table(results: &Results, systems: &[System]) -> String {
     for row in ROWS.iter().filter(|row| row.is_measured(results)) {
         let mut cells = vec![row.title.to_owned()];
         cells.extend(systems.iter().map(|&system| cell(row.value(results, system), number)));
-        let ratio = |&peer: &System| cell(row.ratio(results, peer), |ratio| format!("{ratio:.2}"));
+        let ratio = |&peer: &System| cell(row.ratio(results, peer), number);
         cells.extend(peers.iter().map(ratio));
         text += &markdown_row(&cells);
     }
@@ -76,18 +76,19 @@ fn notes(results: &Results, systems: &[System]) -> BTreeSet<String> {
         }
         let errors = results.sum(*system, name, error_count).unwrap_or(0.0);
         if errors > 0.0 {
-            notes.insert(format!("{title}, {name}: failed requests: {}", number(errors)));
+            notes.insert(format!("{title}, {name}: failed requests: {errors}"));
         }
     }
     notes
 }
 
-/// Formats a number for the table: from 100 on as an integer with thousands separators, and below
-/// with up to three digits after the decimal point.
-fn number(value: f64) -> String {
-    if value < 100.0 && value.fract() != 0.0 {
-        let digits = if value < 1.0 { 3 } else { 2 - usize::from(value >= 10.0) };
-        return format!("{value:.digits$}");
+/// Formats a number with two significant digits, and with thousands separators.
+fn number(exact: f64) -> String {
+    let rounded = format!("{exact:.1e}");
+    let value: f64 = rounded.parse().unwrap_or(exact);
+    if value < 10.0 && exact.fract() != 0.0 {
+        let exponent = rounded.split_once('e').and_then(|it| it.1.parse().ok()).unwrap_or(0_i8);
+        return format!("{value:.*}", usize::from(exponent.unsigned_abs()) + 1);
     }
     let digits = format!("{value:.0}").into_bytes();
     let groups: Vec<_> = digits.rchunks(3).rev().map(String::from_utf8_lossy).collect();
@@ -103,9 +104,9 @@ mod tests {
     use crate::case::tests::named;
 
     #[test]
-    fn numbers_have_three_significant_digits() {
-        let texts = [0.0, 0.0221, 4.336, 43.36, 433.6, 1_234.5, 1_234_567.0].map(number);
-        assert_eq!(texts, ["0", "0.022", "4.34", "43.4", "434", "1,234", "1,234,567"]);
+    fn numbers_have_two_significant_digits() {
+        let texts = [0.0, 0.0221, 0.997, 4.336, 9.97, 43.36, 1_234.5, 1_234_567.0].map(number);
+        assert_eq!(texts, ["0", "0.022", "1.0", "4.3", "10", "43", "1,200", "1,200,000"]);
     }
 
     #[test]
@@ -115,14 +116,14 @@ mod tests {
         let mut results = Results::default();
         for (round, rate) in [(1, 90_000.0), (2, 100_000.0), (3, 110_000.0)] {
             results.add(round, System::Ferry, batch, Ok(outcome(rate)));
-            results.add(round, System::Rabbitmq, batch, Ok(outcome(rate / 8.0)));
+            results.add(round, System::Rabbitmq, batch, Ok(outcome(rate / 6.4)));
         }
         results.add(1, System::Nats, batch, Err(RequestError::new("no leader")));
         let text = table(&results, &systems);
         let lines: Vec<_> = text.lines().collect();
         assert_eq!(
             lines[2],
-            "| batch or pipeline, C = 16, tasks/s | 100,000 | 12,500 | – | 8.00 | – |"
+            "| batch or pipeline, C = 16, tasks/s | 100,000 | 16,000 | – | 6.4 | – |"
         );
         let columns = |line: &str| line.matches('|').count();
         assert!(lines[..3].iter().all(|line| columns(line) == 7), "{text}");

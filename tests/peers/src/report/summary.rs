@@ -51,7 +51,7 @@ pub(crate) fn summary(results: &Results) -> String {
             cell(ferry, number),
             system.title().to_owned(),
             cell(reference, number),
-            cell(ratio, |ratio| format!("{ratio:.2}")),
+            cell(ratio, number),
         ]);
     }
     text
