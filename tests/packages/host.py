@@ -13,7 +13,7 @@ from machine import REPOSITORY
 # Both macOS and Alpine have these. Those of BusyBox lack most options of GNU.
 TOOLS = """
 awk cat cksum cmp comm cp cut dirname env find grep ls mkdir mkfifo mktemp mv paste rm sed sh sleep
-sort tail tee touch tr uniq wc xargs
+sort tail tar tee touch tr uniq wc xargs
 """
 TARGETS = {
     "glibc": "x86_64-unknown-linux-gnu",

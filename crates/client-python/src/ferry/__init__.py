@@ -44,7 +44,7 @@ __all__ = [
 ]
 
 warnings.warn(
-    "the package ferry is deprecated: use ferry_queue, whose README lists the differences",
+    "the package ferry is deprecated: use ferry_queue, whose manual lists the differences",
     DeprecationWarning,
     stacklevel=2,
 )

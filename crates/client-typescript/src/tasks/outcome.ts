@@ -13,11 +13,10 @@ export type Outcome =
   | { action: "release"; delayMs: number; wake?: Api["Wake"]; startOver?: string };
 
 export const RELEASED: Outcome = { action: "release", delayMs: 0 };
+export const STARTED_OVER: Outcome = { action: "release", delayMs: 0, startOver: "{}" };
 /** Stands for no limit: ten years. */
 export const DECLINE_MS_MAX: number = 3_650 * 86_400_000;
 /** Unlike a release, this restores the rate limits of the job, and an assigned one goes to any worker. */
-export const STARTED_OVER: Outcome = { action: "release", delayMs: 0, startOver: "{}" };
-
 export const UNSTARTED: Outcome = { action: "nack", error: "", dead: false, declineMs: DECLINE_MS_MAX, delayMs: 0 };
 
 // The cluster keeps 4,096 bytes. These limits leave room for the frames and for some causes.
