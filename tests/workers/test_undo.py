@@ -6,7 +6,7 @@ import pytest
 
 from cluster import binary, create_key, wait_until
 from conftest import only_pull
-from test_durable import GO, call, first_child, follow, ran, result, run, script, signal
+from test_durable import GO, call, first_child, follow, ran, result, run, script, signal, until_waiting
 
 pytestmark = [pytest.mark.usefixtures("typed_tasks"), only_pull]
 
@@ -23,7 +23,7 @@ def charges(queue):
 
 def ferry(queue, *arguments):
     command = [binary(), *map(str, arguments)]
-    subprocess.run(command, env=queue.environment, check=True, capture_output=True)
+    subprocess.run(command, env=queue.environment, check=True)
 
 
 def retry(queue, task):
@@ -55,6 +55,7 @@ def retry_and_import(queue, task):
 @pytest.mark.parametrize("way", [retry, retry_from_a_step, redrive, move_back, retry_and_import])
 def test_a_job_that_was_undone_charges_again_with_a_new_key(queue, way):
     if way is move_back:
+        queue.request("PUT", f"/v1/queues/{queue.side}", {})
         queue.request("PATCH", f"/v1/queues/{queue.name}", {"dead_letter_queue": queue.side})
     queue.start_worker(SAGA=1, FERRY_API_KEY=create_key(queue.cluster, queue.name, "consume"))
     task = saga(queue)
@@ -114,3 +115,11 @@ def test_a_redrive_does_not_run_the_children_of_an_undone_job(queue):
     redrive(queue, task)
     assert result(queue, task) == ["charge", [[str(queue.gate)]]]
     assert ran(queue) == ["charge", "ship"] * 2
+
+
+def test_a_cancellation_is_undone_too(queue):
+    queue.start_worker(SAGA=1)
+    task = queue.enqueue("saga", {**script(run("charge"), GO), "undo": script()}, undo=True)
+    until_waiting(queue, task)
+    queue.request("DELETE", f"/v1/tasks/{task}")
+    assert queue.until_reported("undone", task) == [{"id": task, "runs": ["charge"]}]

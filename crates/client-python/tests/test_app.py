@@ -133,6 +133,7 @@ def test_every_field_of_the_api_has_an_option(cluster, name, shop):
         "selector": {"zone": "a"},
         "on_failure": True,
         "on_cancel": True,
+        "undo": True,
         "unique_ends": "death",
     }
     task = shop.add.options(**options, delay=5, unique="u", unique_for=9, on_conflict="replace")
@@ -142,7 +143,7 @@ def test_every_field_of_the_api_has_an_option(cluster, name, shop):
     for field in task.fields.keys() - {"delay_ms"}:
         assert stored[field] == task.fields[field], field
     assert stored["run_at"][:19] == SOON.astimezone(timezone.utc).isoformat()[:19]
-    own = {"queue", "idempotency_key", "on_failure", "on_cancel"}
+    own = {"queue", "idempotency_key", "on_failure", "on_cancel", "undo"}
     assert Options.__optional_keys__ == own | {it.name for it in dataclasses.fields(TaskOptions)}
     assert shop.add.fields == {"max_attempts": 1}
 

@@ -17,7 +17,7 @@ test("every option reaches the cluster, and every field of the API has an option
     delay: "1w",
   });
   const first = await ferry
-    .task({ name: "first", onCancel: true, onFailure: true })
+    .task({ name: "first", undo: true })
     .enqueue(new Uint8Array([1]), { delay: "1w", unique: "f", uniqueEnds: "start" });
   const job = await task.enqueue(1, {
     ...{

@@ -127,7 +127,7 @@ class Step(Insertable, Generic[R]):
         if handler := self.task.app.tasks.get(self.task.name + FAILED):
             fields.setdefault("on_failure", True)
             fields.setdefault("undo", handler.undoes or None)
-        if self.task.name + CANCELLED in self.task.app.tasks:
+        if self.task.name + CANCELLED in self.task.app.tasks or fields.get("undo"):
             fields.setdefault("on_cancel", True)
         head = encode_strictly(given(**fields))
         return b'%s,"payload":%s}' % (head[:-1], payload or self._payload)

@@ -140,7 +140,7 @@ class TaskFunction(Generic[P, R]):
 
         A retry of the job waits for that function, and then starts over.
         """
-        self.on_cancel(self.on_failure(handler))
+        self.on_failure(handler)
         self.app.tasks[self.name + FAILED].undoes = True
         return handler
 

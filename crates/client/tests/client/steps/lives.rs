@@ -3,7 +3,9 @@
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::{DAY, Outcome, Test, run, shared};
+use ferry_client::tasks::App;
+
+use super::{DAY, MAIN, Outcome, Steps, Test, World, run, shared, undo};
 
 #[tokio::test]
 async fn a_job_starts_over_with_new_keys_and_its_unused_signals() -> Outcome<()> {
@@ -76,6 +78,24 @@ async fn the_handler_of_a_cancellation_sees_the_recorded_runs() -> Outcome<()> {
     assert!(test.job.cancel().await?);
     assert_eq!(test.end().await, "job t1 is cancelled");
     assert_eq!(test.effects(), "hotel car undo-hotel undo-car");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_retry_waits_for_the_undo_and_starts_afresh() -> Outcome<()> {
+    let main = MAIN.run(|job: Steps, _| async move {
+        let life = if job.state().is_first_pass() { "first" } else { "second" };
+        shared(&job, life).await?;
+        Outcome::Ok(run(&job, if life == "first" { "ship!" } else { "ship" }).await?)
+    });
+    let world = World::default();
+    world.0.lock().expect("no test has failed").1 = 1;
+    let (app, capture) = App::builder("steps", world.clone()).task(main.undo(undo)).capture()?;
+    let test = Test { job: app.enqueue(MAIN.step(0)).await?, world, app, capture };
+    assert!(test.end().await.contains("outage"));
+    test.world.0.lock().expect("no test has failed").1 = 2;
+    assert_eq!(test.retry().await?, "ship");
+    assert_eq!(test.effects(), "first ship! undo-step second ship");
     Ok(())
 }
 
