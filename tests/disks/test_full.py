@@ -16,6 +16,11 @@ MINIMUM = {"disk_free_min_bytes": str(DISK // 4)}
 SURVIVOR = {"payload": "rare", "delay_ms": 30 * 86_400_000}
 
 
+def kinds(*steps):
+    """The first two ways to fill a disk, and the others as repetitions."""
+    return pytest.mark.parametrize("step", steps[: 2 if "FERRY_TEST_ONCE" in os.environ else None])
+
+
 class Refused(Exception):
     pass
 
@@ -89,7 +94,7 @@ def delete_and_recover(nodes):
 
 
 @needs_mounts
-@pytest.mark.parametrize("step", [payloads, results, reports, records, dead_tasks])
+@kinds(payloads, results, reports, records, dead_tasks)
 def test_requests_fill_no_disk_and_a_deletion_ends_the_shortage(step):
     with Nodes(**MINIMUM) as nodes, nodes.on_small_disks(DISK):
         pids = [nodes.pid(node) for node in (1, 2, 3)]
@@ -153,9 +158,7 @@ def large_rows(nodes, **fields):
 
 
 @needs_mounts
-@pytest.mark.parametrize(
-    "step", [payloads, tiny_tasks, beside_a_third_that_stays, beside_compressible_tasks]
-)
+@kinds(beside_a_third_that_stays, beside_compressible_tasks, payloads, tiny_tasks)
 def test_a_deletion_makes_room_beside_a_foreign_file(node, step):
     fill_for_good(node, step)
     leave_only(node, MIB)

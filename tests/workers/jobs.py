@@ -177,9 +177,7 @@ async def bulk(tasks, orders):
 
 
 async def undo_runs(task: Context, script):
-    """Follows the script in `undo`, and then reports the runs of its job."""
     names = [it.name for it in await task.afailed_results()]
-    await follow.function(task, script["undo"])
     report("undone", id=task.failure.id, runs=names)
 
 

@@ -140,7 +140,7 @@ pub enum Feature {
     Revivals,
     /// A dead task can be retried from one of its steps.
     RetriesFromSteps,
-    /// A task can start over, and must do so if its failure task has undone its work.
+    /// A task can start over with a new payload.
     StartOver,
     /// A recorded step starts the backoff of its task again.
     BackoffResets,

@@ -276,6 +276,9 @@ pub struct WrongState {
     /// True if the only obstacle is a payload that a failure task needs.
     #[prost(bool, tag = "3")]
     pub shares_payload: bool,
+    /// True if the only obstacle is that a failure task reverses the work of the dead task.
+    #[prost(bool, tag = "4")]
+    pub is_undone: bool,
 }
 
 /// The limit does not exist.

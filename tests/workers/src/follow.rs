@@ -24,16 +24,8 @@ pub(crate) async fn follow(task: Context<State>, script: Value) -> Outcome {
     Ok(values.into())
 }
 
-pub(crate) async fn report_runs(task: Context<State>, _: Value) -> Result<(), BoxError> {
+pub(crate) async fn undo_runs(task: Context<State>, _: Value) -> Result<(), BoxError> {
     let names: Vec<_> = task.recorded_runs().await?.into_iter().map(|it| it.name).collect();
-    let id = task.failure().and_then(|it| it.id);
-    println!("{}", json!({"kind": "cancelled", "id": id, "runs": names}));
-    Ok(())
-}
-
-pub(crate) async fn undo_runs(task: Context<State>, script: Value) -> Result<(), BoxError> {
-    let names: Vec<_> = task.recorded_runs().await?.into_iter().map(|it| it.name).collect();
-    follow(task.clone(), script["undo"].clone()).await?;
     let id = task.failure().and_then(|it| it.id);
     println!("{}", json!({"kind": "undone", "id": id, "runs": names}));
     Ok(())

@@ -14,7 +14,7 @@ use ferry_client::tasks::{
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use crate::follow::{FOLLOW, follow, report_runs, undo_runs};
+use crate::follow::{FOLLOW, follow, undo_runs};
 
 pub(crate) type State = Arc<OnceLock<WorkerHandle>>;
 pub(crate) type Outcome = Result<Value, BoxError>;
@@ -74,8 +74,7 @@ fn tasks(queue: &str, state: State) -> AppBuilder<State> {
         .task(
             OBEY.run(obey).options(once).retry_on(|error| error.is::<io::Error>()).on_failure(undo),
         )
-        // Only the jobs that ask for it have the handler, so that the others run on old clusters.
-        .task(FOLLOW.run(follow).on_cancel(report_runs).options(Options::new().on_cancel(false)))
+        .task(FOLLOW.run(follow))
         .task(UNDO.run(undo));
     if variable::<u32>("SAGA").is_some() {
         app = app.task(SAGA.run(follow).undo(undo_runs));

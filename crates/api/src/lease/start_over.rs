@@ -12,14 +12,12 @@ use crate::{InvalidField, ReleaseRequest, Wake, json};
 
 /// The new beginning of a task. Its attempts count from 0, its `enqueued_at` becomes later, and of its
 /// records only unused signals stay. Unfinished children go on, but report nothing.
-#[skip_serializing_none]
-#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct StartOver {
-    /// The new payload: any JSON value of up to 1 MiB. Without this field, the task keeps its payload.
-    #[serde(default, deserialize_with = "json::present")]
-    pub payload: Option<Box<RawValue>>,
+    /// The new payload: any JSON value of up to 1 MiB.
+    pub payload: Box<RawValue>,
     /// The signals to drop, by their numbers among all signals of the task, from 0.
     #[serde(default, deserialize_with = "json::or_default")]
     #[schemars(length(max = RECORDS_MAX))]
@@ -43,7 +41,7 @@ pub struct ReleaseBody {
 impl StartOver {
     /// Describes a new beginning by its payload and the signals that were used.
     pub const fn new(payload: Box<RawValue>, taken: Vec<u32>) -> Self {
-        Self { payload: Some(payload), taken }
+        Self { payload, taken }
     }
 
     /// Checks all fields, and that those of the release have their defaults.
@@ -63,7 +61,7 @@ impl StartOver {
             RECORDS_MAX as usize,
             "items",
         )?;
-        let bytes = self.payload.as_ref().map_or(0, |it| it.get().len());
+        let bytes = self.payload.get().len();
         InvalidField::check_length("start_over.payload", bytes, PAYLOAD_BYTES_MAX, "bytes")
     }
 }
@@ -98,8 +96,8 @@ impl JsonSchema for ReleaseBody {
 
     fn json_schema(generator: &mut SchemaGenerator) -> Schema {
         let mut field = generator.subschema_for::<Option<StartOver>>().to_value();
-        field["description"] = "Puts the task at the back of its queue. Excludes the other \
-            fields. Needs format level 4, and for a new payload the permission `produce` or `manage`. While a failure \
+        field["description"] = "Puts the task at the back of its queue with a new payload. Excludes the other \
+            fields. Needs format level 4, and the permission `produce` or `manage`. While a failure \
             task needs the payload or the records, the task stays as it is, and is `retrying` \
             without using an attempt."
             .into();

@@ -125,7 +125,7 @@ pub struct TaskDocument {
         deserialize_with = "json::or_default"
     )]
     pub on_cancel: bool,
-    /// True if its failure task undoes its work.
+    /// True if its failure task undoes its work, so that it cannot be retried.
     #[serde(
         default,
         skip_serializing_if = "std::ops::Not::not",
@@ -147,10 +147,6 @@ pub struct TaskDocument {
     pub firing: Option<FiringDocument>,
     /// The task that has died, expired or been cancelled, if this is a failure task.
     pub failed: Option<FailedTask>,
-    /// True if a task with `undo` has had its failure task. If it runs again, its worker must first
-    /// release it with `start_over`. Until then, it gets no further failure task.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub undone: bool,
     /// The number of its records; left out if it is 0.
     #[serde(default, skip_serializing_if = "json::is_zero")]
     pub records: u32,

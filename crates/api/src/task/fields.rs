@@ -113,8 +113,9 @@ pub struct NewTask {
         deserialize_with = "json::or_default"
     )]
     pub on_cancel: bool,
-    /// Sets `on_failure` and `on_cancel` for a failure task that undoes the work of this task, which
-    /// then is `undone`. Its unfinished and dead children are cancelled. Needs format level 4.
+    /// Sets `on_failure` and `on_cancel` for a failure task that undoes the work of this task. A
+    /// dead task can then be neither retried nor moved, and its children are cancelled. Needs format
+    /// level 4.
     #[serde(
         default,
         skip_serializing_if = "std::ops::Not::not",

@@ -74,10 +74,6 @@ pub struct ImportedTask {
     pub firing: Option<ImportedFiring>,
     /// Adds the task as a failure task. Ignored in a workflow.
     pub failed: Option<FailedTask>,
-    /// Adds a task with `undo` as one that has had its failure task.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[serde(deserialize_with = "crate::json::or_default")]
-    pub undone: bool,
     /// Also adds nothing if the original, or a copy with this option, has moved to another queue.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(deserialize_with = "crate::json::or_default")]
@@ -190,7 +186,6 @@ impl ImportedTask {
             dead_letter: None,
             firing: None,
             failed: None,
-            undone: false,
             follow_moves: false,
             records: Vec::new(),
             wake: None,

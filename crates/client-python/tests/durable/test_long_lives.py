@@ -140,3 +140,13 @@ def test_a_new_start_warns_of_a_branch_that_it_ends(caplog):
         remind.enqueue(0)
         enqueued.run()
     assert "ends the branch of the step reminder" in caplog.text
+
+
+def test_undo_excludes_the_other_handlers():
+    app = App()
+    first, second = (app.task(name=name)(lambda: None) for name in "ab")
+    first.undo(lambda: None)
+    second.on_cancel(lambda: None)
+    for declare in first.on_cancel, second.undo:
+        with pytest.raises(TypeError, match="replaces"):
+            declare(lambda: None)

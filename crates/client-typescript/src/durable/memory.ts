@@ -45,14 +45,15 @@ export class Memory {
     this.#children.set(parent, children);
   }
 
-  /** Gives a task its last state, and tells its parent. A cancellation also ends its children. */
+  /** Gives a task its last state, and tells its parent. A cancellation or an undo also ends its children. */
   end(task: Task, state: Api["TaskState"]): void {
     task.state = state;
     this.#waiting.delete(task);
     const { parent, child } = this.#parents.get(task) ?? {};
     if (parent)
       this.append(parent, { kind: "outcome", child, task: task.id, state, value: task.result, error: task.last_error });
-    if (state === "cancelled") for (const each of this.#children.get(task) ?? []) this.cancel(each);
+    if (state === "cancelled" || (state === "dead" && task.undo))
+      for (const each of this.#children.get(task) ?? []) this.cancel(each);
   }
 
   cancel(task: Task): void {

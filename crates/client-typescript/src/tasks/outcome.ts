@@ -13,7 +13,6 @@ export type Outcome =
   | { action: "release"; delayMs: number; wake?: Api["Wake"]; startOver?: string };
 
 export const RELEASED: Outcome = { action: "release", delayMs: 0 };
-export const STARTED_OVER: Outcome = { action: "release", delayMs: 0, startOver: "{}" };
 /** Stands for no limit: ten years. */
 export const DECLINE_MS_MAX: number = 3_650 * 86_400_000;
 /** Unlike a release, this restores the rate limits of the job, and an assigned one goes to any worker. */

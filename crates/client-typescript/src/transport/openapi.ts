@@ -377,7 +377,7 @@ export interface Api {
         ttl_ms?: number | null;
         /** @description A name for this kind of task, for filters and limits. */
         type?: string | null;
-        /** @description Sets `on_failure` and `on_cancel` for a failure task that undoes the work of this task, which then is `undone`. Its unfinished and dead children are cancelled. Needs format level 4. */
+        /** @description Sets `on_failure` and `on_cancel` for a failure task that undoes the work of this task. A dead task can then be neither retried nor moved, and its children are cancelled. Needs format level 4. */
         undo?: boolean | null;
         /** @description A key that prevents the task from being enqueued twice. */
         unique?: Api["Unique"] | null;
@@ -1066,10 +1066,8 @@ export interface Api {
         ttl_ms?: number;
         /** @description The type that the producer gave the task. */
         type?: string;
-        /** @description True if its failure task undoes its work. */
+        /** @description True if its failure task undoes its work, so that it cannot be retried. */
         undo?: boolean;
-        /** @description True if a task with `undo` has had its failure task. If it runs again, its worker must first release it with `start_over`. Until then, it gets no further failure task. */
-        undone?: boolean;
         /** @description The number of those that have not ended; left out if it is 0. */
         unfinished_children?: number;
         /** @description The key that prevents the task from being enqueued twice. */
@@ -1417,7 +1415,7 @@ export interface Api {
         ttl_ms?: number | null;
         /** @description A name for this kind of task, for filters and limits. */
         type?: string | null;
-        /** @description Sets `on_failure` and `on_cancel` for a failure task that undoes the work of this task, which then is `undone`. Its unfinished and dead children are cancelled. Needs format level 4. */
+        /** @description Sets `on_failure` and `on_cancel` for a failure task that undoes the work of this task. A dead task can then be neither retried nor moved, and its children are cancelled. Needs format level 4. */
         undo?: boolean | null;
         /** @description A key that prevents the task from being enqueued twice. */
         unique?: Api["Unique"] | null;

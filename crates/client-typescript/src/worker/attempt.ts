@@ -6,7 +6,7 @@ import { type Interrupted, NonRetryableError, RequestRejected } from "../errors.
 import type { Collector } from "../tasks/batch.js";
 import type { HandlerContext, RecordedRun } from "../tasks/context.js";
 import { around } from "../tasks/hooks.js";
-import { inStep, type Outcome, ofError, ofRefusal, ofResult, RELEASED, STARTED_OVER } from "../tasks/outcome.js";
+import { inStep, type Outcome, ofError, ofRefusal, ofResult, RELEASED } from "../tasks/outcome.js";
 import { type Call, callOf, copyOf, inputOf } from "../tasks/payload.js";
 import { documentOf, resultsOf } from "../tasks/results.js";
 import { validate } from "../tasks/schema.js";
@@ -111,7 +111,8 @@ export class Attempt {
   }
 
   async recordedRuns(): Promise<RecordedRun[]> {
-    if (!this.task.failed || !this.#ferry) throw new NonRetryableError("recordedRuns belongs in onFailure or onCancel");
+    if (!this.task.failed || !this.#ferry)
+      throw new NonRetryableError("recordedRuns belongs in onFailure, onCancel or undo");
     const path = `${pathOf("leases", this.task.lease.id, "records")}?of=failed`;
     return runsIn(await this.#ferry.sender.send({ method: "GET", path, expects: "now" }));
   }
@@ -170,7 +171,6 @@ export class Attempt {
   /** Runs the task, and returns how its lease must be settled. Never throws. */
   perform(ferry: Host, tasks: ReadonlyMap<string, Declaration>, deployWaitMs: number): Promise<Outcome> {
     const { name } = this.context;
-    if (this.task.undone) return Promise.resolve(STARTED_OVER);
     // A function that stops because the worker does has neither failed nor succeeded.
     return this.run(ferry, tasks).then(
       (result) => {

@@ -1,13 +1,11 @@
 //! Starts each attempt: in a worker or a capture, and alone or in a batch.
 
-use ferry_api::StartOver;
 use tokio::sync::watch;
 use tracing::Instrument;
 
 use super::context::Ending;
 use super::definition::Function;
 use super::durable::call_with_steps;
-use super::errors::Decision;
 use super::worker::Phase;
 use super::{App, Context, TaskError};
 use crate::worker::{RunningTask, check_result};
@@ -23,10 +21,6 @@ impl App {
         let span = tracing::info_span!("job", id = %task.id, name = task.task_type, queue = %task.queue, attempt = task.attempt, traceparent = task.traceparent);
         let attempt = async {
             let function = self.declared.function(task.task_type.as_deref().unwrap_or_default())?;
-            if task.undone {
-                let _ = task.start_over(StartOver::default());
-                return Err(TaskError::decided(String::new(), Decision::StartOver));
-            }
             let input = match &self.records {
                 Some(records) => records.input_of(&task),
                 None => task.input(&self.client).await.map_err(TaskError::decline)?,

@@ -166,10 +166,8 @@ impl Records {
     fn start_next(&self) -> Option<TaskDocument> {
         let mut tasks = lock(&self.tasks);
         let has_succeeded = |id| tasks.get(id).is_none_or(|it| it.state == TaskState::Succeeded);
-        let ready = || tasks.values().filter(|job| job.state == TaskState::Ready);
-        let is_handled = |id| ready().any(|it| it.failed.as_ref().is_some_and(|it| it.id == id));
-        let id = ready()
-            .filter(|job| !(job.undone && is_handled(Some(job.id))))
+        let mut ready = tasks.values().filter(|job| job.state == TaskState::Ready);
+        let id = ready
             .find(|job| {
                 job.on_dependency_failure == OnDependencyFailure::Run
                     || job.depends_on.iter().all(has_succeeded)
@@ -188,7 +186,13 @@ impl Records {
             Err(error) => (job.state, job.last_error) = (TaskState::Dead, Some(error.text)),
         }
         let job = job.clone();
+        let children = tasks.values().filter(|it| job.undo && it.parent == Some(id));
+        let children: Vec<_> = children.map(|it| it.id).collect();
         self.enqueue_handlers(&mut tasks, job);
+        drop(tasks);
+        for child in children {
+            _ = self.cancel(child);
+        }
     }
 
     /// Cancels a job that is ready or waits, with its children and the rest of its workflow.
@@ -222,7 +226,6 @@ impl Records {
         let own = job
             .task_type
             .filter(|_| job.undo || if failed.cancelled { job.on_cancel } else { job.on_failure })
-            .filter(|_| !job.undone)
             .map(|name| (name + FAILURE_SUFFIX, job.payload));
         let of_workflow = job
             .workflow

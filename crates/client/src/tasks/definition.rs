@@ -143,7 +143,7 @@ impl<S: Clone + Send + Sync + 'static, E> Definition<S, E> {
     }
 
     /// Sets the function that undoes the work of a job that has died, expired or been cancelled. It
-    /// replaces `on_failure` and `on_cancel`. A retry of the job waits for it, and then starts over.
+    /// replaces `on_failure` and `on_cancel`. The dead job cannot be retried.
     /// All nodes need format level 4.
     pub fn undo<I, X, F>(self, handler: impl Fn(Context<S>, I) -> F + Send + Sync + 'static) -> Self
     where

@@ -21,7 +21,7 @@ structs_with_default! {
 
 fields! {
     ApiKeyDocument { backup: bool }
-    TaskDocument { undo: bool, undone: bool }
+    TaskDocument { undo: bool }
     RecordedRun { name: String, occurrence: u32, value: serde_json::Value }
     MoveList { moves: Vec<MoveStatus> }
     MoveStatus {

@@ -129,13 +129,10 @@ pub struct TaskOptions {
     /// True to enqueue a failure task when the task is cancelled and has no lease.
     #[prost(bool, tag = "19")]
     pub on_cancel: bool,
-    /// True if its failure task undoes its work. `on_failure` and `on_cancel` are then set too.
+    /// True if its failure task undoes its work, so that it must not return from its death.
+    /// `on_failure` and `on_cancel` are then set too.
     #[prost(bool, tag = "20")]
     pub undo: bool,
-    /// True from the enqueue of that failure task until the task starts over. Of the commands, only
-    /// an `Import` sets it.
-    #[prost(bool, tag = "21")]
-    pub undone: bool,
 }
 
 /// Limits of the attempts of a task. If one is missing, that of the queue applies.

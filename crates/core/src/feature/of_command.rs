@@ -249,10 +249,7 @@ fn of_task(NewTask { options, age_ms, .. }: &NewTask) -> Option<Feature> {
         return Some(Feature::StoredRequests);
     }
     let ends = options.unique.as_ref().is_some_and(|unique| unique.ends() != UniqueEnd::Unset);
-    if options.undo || options.undone {
-        return Some(Feature::StartOver);
-    }
-    if options.on_cancel {
+    if options.on_cancel || options.undo {
         return Some(Feature::CancelHandlers);
     }
     options.on_failure.then_some(Feature::FailureTasks).or(ends.then_some(Feature::UniqueEnds))

@@ -55,6 +55,13 @@ impl fmt::Display for Rejection {
             Self::WrongState(wrong) if wrong.shares_payload => {
                 write!(out, "a failure task needs the payload of the task t{}", wrong.task)
             }
+            Self::WrongState(wrong) if wrong.is_undone => {
+                write!(
+                    out,
+                    "the task t{} is dead, and its failure task undoes its work",
+                    wrong.task
+                )
+            }
             Self::WrongState(wrong) => {
                 write!(out, "the task t{} is {}", wrong.task, wrong.state())
             }

@@ -97,8 +97,8 @@ impl Options {
                 .map(|at| self.before[at].clone());
             check_unique_key(task);
             assert!(task.failed.is_none() || task.options.ttl_ms.is_none(), "{task:?} can expire");
-            old.iter().for_each(|old| check_undo(old, task, &tasks, &self.before));
-            if old.as_ref().is_some_and(|old| !old.state.is_finished() && !old.options.undone) {
+            old.iter().for_each(|old| check_undo(old, task));
+            if old.as_ref().is_some_and(|old| !old.state.is_finished()) {
                 check_failure_task(task, &tasks, applied);
             }
             let lease = task.lease.as_ref().map(|it| it.id);
@@ -151,15 +151,10 @@ fn check_failure_task(task: &TaskView, all: &[TaskView], applied: &Applied) {
     assert!(may_be_gone || all.iter().any(handles), "{task:?} has no failure task");
 }
 
-/// A task is undone from its failure task until it starts over, and gets no other meanwhile.
-fn check_undo(old: &TaskView, task: &TaskView, all: &[TaskView], before: &[TaskView]) {
-    let is_new_handler = |it: &&TaskView| {
-        it.failed.as_ref().is_some_and(|it| it.task == task.id.get() && it.shares_payload)
-            && before.last().is_some_and(|last| it.id > last.id)
-    };
-    let handlers = all.iter().filter(is_new_handler).count();
-    if task.options.undo && old.enqueued_at == task.enqueued_at {
-        assert!(handlers <= usize::from(!old.options.undone), "{task:?} is undone twice");
-        assert!(task.options.undone || !(old.options.undone || handlers > 0), "{task:?} hides it");
-    }
+/// A task whose work is undone neither runs again nor becomes a dead letter.
+fn check_undo(old: &TaskView, task: &TaskView) {
+    let is_letter = |it: &TaskView| it.moved.as_ref().is_some_and(|it| it.from.is_some());
+    let has_returned = old.state == StateName::Dead && !task.state.is_finished();
+    let has_moved = is_letter(task) && !is_letter(old);
+    assert!(!(task.options.undo && (has_returned || has_moved)), "{task:?} was undone");
 }

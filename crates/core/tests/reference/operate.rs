@@ -210,7 +210,7 @@ impl Reference {
 }
 
 pub(crate) fn wrong_state(id: u64, state: StateName) -> Rejection {
-    Rejection::WrongState(WrongState { task: id, state: state.into(), shares_payload: false })
+    Rejection::WrongState(WrongState { task: id, state: state.into(), ..WrongState::default() })
 }
 
 fn changed(queue: String, row: TaskRow) -> Reply {

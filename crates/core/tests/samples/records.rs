@@ -133,9 +133,10 @@ fn check_lives(golden: &mut crate::Golden) {
     let unique =
         Some(Box::new(ferry_core::command::Unique { key: "k".into(), ..Default::default() }));
     golden.check(("row-former-unique-key", PastLeases { unique, ..PastLeases::default() }));
-    let handled =
-        ferry_core::command::TaskOptions { undo: true, undone: true, ..Default::default() };
-    golden.check(("row-undone", handled));
+    let undo = ferry_core::command::TaskOptions { undo: true, ..Default::default() };
+    golden.check(("row-undo", undo));
+    let undone = ferry_core::rejection::WrongState { is_undone: true, ..Default::default() };
+    golden.check(("row-undone-state", undone));
     golden.check(("row-failed-records", FailedTask { records, ..failed.clone() }));
     golden.check((
         "row-leftover-first",

@@ -25,7 +25,7 @@ pub(crate) fn rejections() -> impl Iterator<Item = (&'static str, Refused)> {
     let sibling = AlreadyExists { task: 0, item: Some(5), sibling: Some(4), ..exists.clone() };
     let refused = Refused { rejection: Some(Rejection::AlreadyExists(exists.clone())) };
     let operation = OperationRefused { operation: 77, refused: Some(Box::new(refused)) };
-    let wrong = WrongState { task: 75, state: StateName::Expired.into(), shares_payload: false };
+    let wrong = WrongState { task: 75, state: StateName::Expired.into(), ..WrongState::default() };
     let lost = LeaseLost { task: 67, token: 68, state: StateName::Dead.into(), attempt: 69 };
     let all = [
         ("rejection-queue-not-found", Rejection::QueueNotFound(QueueNotFound { queue: queue() })),

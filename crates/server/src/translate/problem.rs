@@ -155,6 +155,7 @@ pub(super) fn problem(rejection: &Rejection) -> Problem {
         Rejection::WrongState(wrong @ WrongState { task, .. }) => {
             let advice = match wrong.shares_payload {
                 true => "wait until that task has run, or delete it",
+                false if wrong.is_undone => "it cannot run again, so enqueue a new one",
                 false => "the operation is not allowed in this state",
             };
             let problem = with(Code::WrongState, advice);
@@ -185,7 +186,7 @@ mod tests {
 
     #[test]
     fn a_rejected_operation_is_named_by_its_index() {
-        let wrong = WrongState { task: 7, state: StateName::Dead.into(), shares_payload: false };
+        let wrong = WrongState { task: 7, state: StateName::Dead.into(), ..WrongState::default() };
         let refused = Refused { rejection: Some(Rejection::WrongState(wrong)) };
         let refused = OperationRefused { operation: 2, refused: Some(Box::new(refused)) };
         let problem = problem(&Rejection::OperationRefused(refused));

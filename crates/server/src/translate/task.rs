@@ -53,7 +53,6 @@ pub(crate) fn new_task(
         imported_from: None,
         follows_moves: false,
         has_moved: false,
-        undone: false,
     };
     command::NewTask {
         age_ms: None,
@@ -261,7 +260,6 @@ pub(crate) fn task_document(
         lease,
         index: view.index,
         existed: false,
-        undone: options.undone,
         failed: view.failed.map(|failed| failed_document(*failed)),
         records: view.records,
         children: durable.children,

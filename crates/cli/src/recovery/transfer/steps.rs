@@ -88,7 +88,6 @@ impl<'a> Steps<'a> {
         let mut request = self.first_request(tasks);
         for (imported, (task, _)) in request.tasks.iter_mut().zip(tasks).filter(|_| self.is_whole) {
             imported.firing = task.firing.clone().map(Into::into);
-            imported.undone = task.undone;
             if self.plan.former_owners.contains(&task.id) {
                 (imported.task.unique, imported.task.unique_ends) = (None, None);
             }

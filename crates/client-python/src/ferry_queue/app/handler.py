@@ -60,8 +60,6 @@ class AppHandler:
         task, has_orm = attempt.task, self._deploy_wait is not None and databases.has_django()
         with declining(attempt):
             declared = self._find(task)
-            if task.get("undone"):
-                return Waiting("release", {"start_over": {}})
             bound = [self._bind(attempt, each, declared) for each in task.get(MEMBERS, (task,))]
         pending = None
         if declared.is_async:

@@ -138,11 +138,9 @@ class TaskFunction(Generic[P, R]):
     def undo(self, handler: Function) -> Function:
         """Declares the function that undoes a job, in place of `on_failure` and `on_cancel`.
 
-        A retry of the job waits for that function, and then starts over.
+        The dead job cannot be retried.
         """
-        self.on_failure(handler)
-        self.app.tasks[self.name + FAILED].undoes = True
-        return handler
+        return self._declare_handler(handler, FAILED, undoes=True)
 
     def is_retried(self, error: BaseException) -> bool:
         """Returns False if `retry_on` excludes an exception, and all members of a group."""
@@ -159,10 +157,14 @@ class TaskFunction(Generic[P, R]):
         """Returns a call without enqueueing it: for a workflow, a bulk enqueue or a schedule."""
         return Step(self, args, kwargs)
 
-    def _declare_handler(self, handler: Function, suffix: str) -> Function:
+    def _declare_handler(self, handler: Function, suffix: str, undoes: bool = False) -> Function:
+        other = self.app.tasks.get(self.name + (CANCELLED if suffix == FAILED else FAILED))
+        if other and (undoes or other.undoes):
+            raise TypeError(f"undo of {self.name} replaces on_failure and on_cancel")
         if self._check:
             check_defaults(self, handler)
-        self.app._declare(handler, self.name + suffix, self._check, queue=self.queue)
+        declared = self.app._declare(handler, self.name + suffix, self._check, queue=self.queue)
+        declared.undoes = undoes
         return handler
 
     def _check_is_current(self) -> None:

@@ -80,7 +80,7 @@ class BatchRunner:
         batch = self._batches.get(name)
         if batch is None and self._share == 1 and self._inner.has_room:
             self._inner.start(attempt, partial(self._on_other_ended, done))
-        elif batch is None or is_repeated(attempt.task) or attempt.task["id"] in self._separated:
+        elif batch is None or attempt.task["attempt"] > 1 or attempt.task["id"] in self._separated:
             self._add_due({attempt: done}, time.monotonic())
             self._start_due()
         else:
@@ -209,8 +209,3 @@ def joined(members: list[Attempt], on_interrupted: Callable[[Attempt], None]) ->
     for member in members:
         member.on_interrupt, member.call = interrupt, whole.call
     return whole
-
-
-def is_repeated(task: dict[str, Any]) -> bool:
-    """Returns True for a job that has failed before, and so runs alone."""
-    return bool(task["attempt"] > 1 or task.get("undone"))

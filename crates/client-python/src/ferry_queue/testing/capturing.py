@@ -138,6 +138,8 @@ class Captured(list[Step[Any]]):
             )
             # It has the highest priority.
             self._waiting.rotate()
+        if task.get("undo"):
+            self._cancel_children(task)
 
     def _cancel(self, task: dict[str, Any]) -> bool:
         if task["state"] not in ("ready", "scheduled"):
@@ -149,9 +151,12 @@ class Captured(list[Step[Any]]):
             failed |= {"expired": False, "cancelled": True}
             call = {"type": task["type"] + FAILED, "payload": task["payload"]}
             self._store({"queue": task["queue"], "failed": failed, **call})
+        self._cancel_children(task)
+        return True
+
+    def _cancel_children(self, task: dict[str, Any]) -> None:
         for child in [it for it in self._tasks.values() if it.get("parent") == task["id"]]:
             self._cancel(child)
-        return True
 
     def _store(self, task: dict[str, Any]) -> dict[str, Any]:
         number = len(self._tasks) + 1

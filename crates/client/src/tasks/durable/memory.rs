@@ -91,10 +91,11 @@ impl Records {
     /// Returns false if the job is not dead. A child reports to its parent again.
     pub(in crate::tasks) fn retry(&self, task: TaskId) -> bool {
         let (mut tasks, mut memory) = (lock(&self.tasks), lock(&self.memory));
-        let Some(job) = tasks.get_mut(&task).filter(|it| it.state == TaskState::Dead) else {
+        let Some(job) = tasks.get_mut(&task).filter(|it| it.state == TaskState::Dead && !it.undo)
+        else {
             return false;
         };
-        (job.state, job.undone) = (TaskState::Ready, job.undo);
+        job.state = TaskState::Ready;
         if let Some(parent) = job.parent
             && let Some(outcome) = memory.of(parent).iter().rfind(|it| it.task == Some(task))
         {
@@ -133,8 +134,7 @@ impl Records {
         let unused = signals.filter(|it| !request.taken.contains(&it.1)).map(|it| it.0);
         memory.records.insert(task, unused.collect());
         if let Some(job) = tasks.get_mut(&task) {
-            (job.state, job.undone) = (TaskState::Ready, false);
-            job.payload = request.payload.or(job.payload.take());
+            (job.state, job.payload) = (TaskState::Ready, Some(request.payload));
             job.enqueued_at = job.enqueued_at + Duration::from_millis(1);
         }
     }

@@ -82,20 +82,18 @@ async fn the_handler_of_a_cancellation_sees_the_recorded_runs() -> Outcome<()> {
 }
 
 #[tokio::test]
-async fn a_retry_waits_for_the_undo_and_starts_afresh() -> Outcome<()> {
+async fn a_job_that_was_undone_cannot_be_retried() -> Outcome<()> {
     let main = MAIN.run(|job: Steps, _| async move {
-        let life = if job.state().is_first_pass() { "first" } else { "second" };
-        shared(&job, life).await?;
-        Outcome::Ok(run(&job, if life == "first" { "ship!" } else { "ship" }).await?)
+        run(&job, "charge").await?;
+        Outcome::Ok(run(&job, "ship?").await?)
     });
     let world = World::default();
-    world.0.lock().expect("no test has failed").1 = 1;
     let (app, capture) = App::builder("steps", world.clone()).task(main.undo(undo)).capture()?;
     let test = Test { job: app.enqueue(MAIN.step(0)).await?, world, app, capture };
     assert!(test.end().await.contains("outage"));
-    test.world.0.lock().expect("no test has failed").1 = 2;
-    assert_eq!(test.retry().await?, "ship");
-    assert_eq!(test.effects(), "first ship! undo-step second ship");
+    assert!(!test.job.retry().await?);
+    test.end().await;
+    assert_eq!(test.effects(), "charge ship? undo-charge");
     Ok(())
 }
 

@@ -201,7 +201,7 @@ pub struct StartOver {
     /// Fencing token of its lease.
     #[prost(uint64, tag = "2")]
     pub token: u64,
-    /// JSON text, or nothing to keep the payload.
+    /// JSON text.
     #[prost(bytes = "bytes", tag = "3")]
     pub payload: Bytes,
     /// Numbers of the signals to drop. The leader empties this list.

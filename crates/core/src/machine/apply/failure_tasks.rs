@@ -24,11 +24,12 @@ impl ApplyContext<'_> {
         let Some(task) = self.machine.known_task(id) else { return };
         // A dead letter has had its failure task in its old queue.
         let has_own = task.handles_failure() && task.died_in().is_none();
+        let own = has_own.then(|| failure_type(task));
         let workflows = &self.machine.tasks.workflows;
         let of_workflow =
             task.workflow().and_then(|first| workflows.due_failure_task(first)).cloned();
-        if has_own {
-            self.enqueue_own_failure_task(id);
+        if let Some(task_type) = own {
+            self.enqueue_failure_task(id, task_type, None);
         }
         if let Some(task) = of_workflow {
             self.enqueue_failure_task(id, task.task_type, Some(task.payload.into()));
@@ -38,24 +39,10 @@ impl ApplyContext<'_> {
     /// Enqueues the failure task of a cancelled task that has no lease. An import enqueues none,
     /// because its ids must be consecutive.
     pub(super) fn handle_cancellation(&mut self, id: TaskId) {
-        if self.machine.known_task(id).is_some_and(Task::handles_cancellation) && !self.is_importing
-        {
-            self.enqueue_own_failure_task(id);
+        let task = self.machine.known_task(id).filter(|it| it.handles_cancellation());
+        if let Some(task) = task.filter(|_| !self.is_importing) {
+            self.enqueue_failure_task(id, failure_type(task), None);
         }
-    }
-
-    /// Work is undone once: a task that ends again before it has started over gets no failure task.
-    fn enqueue_own_failure_task(&mut self, id: TaskId) {
-        let Some(task) = self.machine.tasks.get(id).filter(|it| !it.is_undone()) else { return };
-        let task_type = format!("{}{FAILURE_SUFFIX}", task.task_type().unwrap_or_default());
-        if task.rules().is_some_and(|rules| rules.undo) {
-            self.save_task(id);
-            self.machine.tasks.change(id, &mut self.machine.queues, |task| task.set_undone(true));
-            self.changes.tasks.push(id);
-            // A redrive would run them beside the children of its next life.
-            self.abandon_children(id);
-        }
-        self.enqueue_failure_task(id, task_type, None);
     }
 
     /// Returns true if a task takes only the tokens of limits that name its type. Otherwise, the
@@ -69,7 +56,8 @@ impl ApplyContext<'_> {
         let tasks = &self.machine.tasks;
         let Some(task) = tasks.get(id).filter(|_| tasks.shares_payload(id)) else { return Ok(()) };
         let state = task.state().name().into();
-        Err(Rejection::WrongState(WrongState { task: id.get(), state, shares_payload: true }))
+        let wrong = WrongState { task: id.get(), state, shares_payload: true, is_undone: false };
+        Err(Rejection::WrongState(wrong))
     }
 
     /// Without a payload, the new task shares that of the failed one. It needs no room in the queue,
@@ -127,4 +115,8 @@ impl ApplyContext<'_> {
         self.insert_task(id, task);
         self.count(queue, Count::Enqueued { tasks: 1, ready: 1 });
     }
+}
+
+fn failure_type(task: &Task) -> String {
+    format!("{}{FAILURE_SUFFIX}", task.task_type().unwrap_or_default())
 }

@@ -117,6 +117,7 @@ impl Machine {
         let name = to.or_else(|| task.died_in())?;
         let is_alone =
             task.workflow().is_none() && self.tasks.waits.first_dependent(id, false).is_none();
-        self.queues.number(name).filter(|number| *number != task.queue && is_alone)
+        let may_move = is_alone && !task.is_undone();
+        self.queues.number(name).filter(|number| *number != task.queue && may_move)
     }
 }

@@ -236,7 +236,8 @@ impl Machine {
         let is_changeable = |id, task: &Task| match command.action() {
             TaskAction::Delete => command.force || !task.has_lease(),
             TaskAction::Move => self.destination(id, task, command.to.as_deref()).is_some(),
-            TaskAction::Cancel | TaskAction::Retry | TaskAction::RunNow => true,
+            TaskAction::Retry => !task.is_undone(),
+            TaskAction::Cancel | TaskAction::RunNow => true,
         };
         let matches = command.error_matches.as_ref();
         let has_error = |id: TaskId, task: &Task| {

@@ -68,10 +68,8 @@ impl ApplyContext<'_> {
     pub(crate) fn retry(&mut self, command: Retry) -> Result<TaskChanged, Rejection> {
         let id = TaskId::new(command.task);
         let task = self.find_task(id)?;
-        let (queue, state) = (task.queue, task.state().name());
-        if state != StateName::Dead {
-            return Err(wrong_state(id, state));
-        }
+        let queue = task.queue;
+        require_retryable(id, task)?;
         self.require_room_to_return(queue, 1, Size::of(task))?;
         if !self.resolve_dependents(id, &mut DUE_PER_ENTRY_MAX.clone()) {
             return Err(Rejection::Deferred(Deferred {}));
@@ -207,5 +205,22 @@ impl ApplyContext<'_> {
 }
 
 pub(crate) fn wrong_state(id: TaskId, state: StateName) -> Rejection {
-    Rejection::WrongState(WrongState { task: id.get(), state: state.into(), shares_payload: false })
+    Rejection::WrongState(WrongState {
+        task: id.get(),
+        state: state.into(),
+        ..WrongState::default()
+    })
+}
+
+fn require_retryable(id: TaskId, task: &Task) -> Result<(), Rejection> {
+    if task.is_dead() && !task.is_undone() {
+        return Ok(());
+    }
+    let (state, is_undone) = (task.state().name().into(), task.is_undone());
+    Err(Rejection::WrongState(WrongState {
+        task: id.get(),
+        state,
+        is_undone,
+        shares_payload: false,
+    }))
 }

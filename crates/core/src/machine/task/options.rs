@@ -126,17 +126,6 @@ impl Task {
         self.change_options(|options| options.unique = unique);
     }
 
-    /// Returns true if a failure task has undone its work, or is about to.
-    pub(crate) fn is_undone(&self) -> bool {
-        self.rules().is_some_and(|rules| rules.undone)
-    }
-
-    pub(crate) fn set_undone(&mut self, value: bool) {
-        if self.is_undone() != value {
-            self.change_options(|options| options.undone = value);
-        }
-    }
-
     /// Records a move, which otherwise only the last lease does.
     pub(crate) fn mark_moved(&mut self) {
         if self.last_lease().is_none() {

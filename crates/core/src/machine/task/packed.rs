@@ -39,7 +39,6 @@ pub(crate) struct Rules {
     pub(crate) on_failure: bool,
     pub(crate) on_cancel: bool,
     pub(crate) undo: bool,
-    pub(crate) undone: bool,
 }
 
 /// The options that refer to other things. Few tasks have them.
@@ -79,7 +78,6 @@ impl PackedOptions {
             on_failure,
             on_cancel,
             undo,
-            undone,
         } = options;
         let unique_key = unique.as_mut().map(|unique| std::mem::take(&mut unique.key));
         let first = [&key, &unique_key, &traceparent].map(Option::as_deref);
@@ -98,7 +96,6 @@ impl PackedOptions {
             on_failure,
             on_cancel,
             undo,
-            undone,
         };
         let links = Links { locks, depends_on, firing, imported_from };
         Some(Arc::new(Self {
@@ -133,7 +130,6 @@ impl PackedOptions {
             on_failure: rules.on_failure,
             on_cancel: rules.on_cancel,
             undo: rules.undo,
-            undone: rules.undone,
         };
         options.labels.extend(self.labels().map(|(name, value)| (name.into(), value.into())));
         options

@@ -55,10 +55,8 @@ impl CommandCheck<'_> {
         if self.machine.is_lease_of_other_queue(id, start.token) {
             return Ok(());
         }
-        let payload_for =
-            |queue| if start.payload.is_empty() { Ok(()) } else { self.payload_for(queue) };
-        self.machine.queue_of_task(id).map_or(Ok(()), |queue| payload_for(queue.as_str()))?;
-        let check = |queue| payload_for(queue).and_then(|()| self.records_for(queue));
+        self.machine.queue_of_task(id).map_or(Ok(()), |queue| self.payload_for(queue.as_str()))?;
+        let check = |queue| self.payload_for(queue).and_then(|()| self.records_for(queue));
         self.origins(start.task).into_iter().try_for_each(check)
     }
 

@@ -53,7 +53,7 @@ pub(super) fn cases() -> Vec<Case> {
         case("ExtendRequest", "{FIELDS}", "", "", extend),
         case("ChangeTaskRequest", "{FIELDS}", "", "", change_task),
         case("ReleaseRequest", "{FIELDS}", "", "", release),
-        case("StartOver", r#"{"start_over": {FIELDS}}"#, "", "start_over.", release),
+        case("StartOver", r#"{"start_over": {FIELDS}}"#, payload, "start_over.", release),
         case("RetryRequest", "{FIELDS}", r#""from": "a""#, "", |body| {
             let retry: api::RetryRequest = parse(body)?;
             debug_text(retry.check().map(|()| retry))

@@ -45,7 +45,7 @@ pub(in crate::routes) async fn post(
     let rejection = Rejection::WrongState(WrongState {
         task: id.get(),
         state: task.state.into(),
-        shares_payload: false,
+        ..WrongState::default()
     });
     Err(ApiError::rejected(&rejection, applied.index).into())
 }

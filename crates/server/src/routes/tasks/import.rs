@@ -56,7 +56,6 @@ fn imported(
         after: imported.after,
     };
     task.task.options.follows_moves = imported.follow_moves;
-    task.task.options.undone = imported.undone && task.task.options.undo;
     task.task.options.firing = imported.firing.map(|firing| {
         let at_ms = offset.recorded(firing.at).as_millis();
         Box::new(Firing { schedule: firing.schedule.into(), at_ms })

@@ -180,7 +180,7 @@ fn start_over(
     let command = StartOver {
         task: lease.task.get(),
         token: lease.token.get(),
-        payload: start.payload.map(translate::json_bytes).unwrap_or_default(),
+        payload: translate::json_bytes(start.payload),
         taken: start.taken,
         ..StartOver::default()
     };

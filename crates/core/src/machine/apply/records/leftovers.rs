@@ -27,13 +27,6 @@ impl ApplyContext<'_> {
         self.record_changes().unread.push(owner);
     }
 
-    /// Cancels the unfinished and dead children of a task, beginning at the end of this entry.
-    pub(in crate::machine::apply) fn abandon_children(&mut self, parent: TaskId) {
-        if self.machine.next_open_child(parent).is_some() {
-            self.leave(LeftoverRow { task: parent.get(), ..LeftoverRow::default() });
-        }
-    }
-
     pub(super) fn leave(&mut self, leftover: LeftoverRow) {
         self.work.add(TASK_STEPS);
         self.record_changes().new_leftovers.push(leftover);

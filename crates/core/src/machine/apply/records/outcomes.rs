@@ -22,6 +22,7 @@ pub(in crate::machine::apply) struct Ending {
     state: StateName,
     error: String,
     is_dead_letter: bool,
+    is_undone: bool,
 }
 
 impl Ending {
@@ -35,6 +36,7 @@ impl Ending {
             state: if task.is_unfinished() { StateName::Unknown } else { task.state().name() },
             error: error_line(error, true).into(),
             is_dead_letter: task.died_in().is_some(),
+            is_undone: task.is_undone(),
         }
     }
 }
@@ -43,13 +45,13 @@ impl ApplyContext<'_> {
     /// Notes what follows for the parent and the children. Neither changes yet.
     pub(in crate::machine::apply) fn note_ending(
         &mut self,
-        Ending { id, durable, state, error, is_dead_letter, .. }: Ending,
+        Ending { id, durable, state, error, is_dead_letter, is_undone, .. }: Ending,
     ) {
         let is_deleted_letter = is_dead_letter
             && state == StateName::Unknown
             && self.machine.has(Feature::DurableReturns);
-        let is_abandoned =
-            !is_deleted_letter && !matches!(state, StateName::Succeeded | StateName::Dead);
+        let is_abandoned = is_undone
+            || !is_deleted_letter && !matches!(state, StateName::Succeeded | StateName::Dead);
         let has_open_child =
             || self.machine.has(Feature::Revivals) && self.machine.next_open_child(id).is_some();
         if is_abandoned && (durable.unfinished_children() > 0 || has_open_child()) {

@@ -1,4 +1,4 @@
-//! A task starts over: it begins a new life, usually with another payload.
+//! A task starts over: it begins a new life with another payload.
 //!
 //! `apply` cannot read records, so the leader sends the unused signals among those that it has read.
 //! They take the last places of these records, and so stay in front of later signals.
@@ -10,7 +10,7 @@ use crate::command::{Nack, StartOver};
 use crate::machine::apply::{ApplyContext, ITEM_STEPS, Particulars};
 use crate::machine::task::{Task, payload_bytes};
 use crate::reply::{Accepted, SettleOutcome, Settled, SettledItem};
-use crate::row::{Durable, LeftoverRow, Life, RecordSpan};
+use crate::row::{Durable, Life, RecordSpan};
 use crate::{LeaseEnd, Rejection, StateName};
 
 impl ApplyContext<'_> {
@@ -22,28 +22,22 @@ impl ApplyContext<'_> {
         self.settle_cancelled(lease, None).transpose()?;
         let next = self.next_life(self.machine.leased_task(lease)?, &command);
         let (life, counts, deleted) = next.ok_or_else(|| self.machine.lease_lost(lease))?;
-        if let Some(event) = self.awaited_before_start(id) {
-            let error = Some(format!("waits to start over until {event}"));
+        if let Some(reader) = self.failure_task_of(id) {
+            let error = Some(format!(
+                "waits to start over until its failure task {reader} has succeeded or is deleted"
+            ));
             self.decline(id, &Nack { decline_ms: Some(u64::MAX), error, ..Nack::default() });
             return Ok(settled(accepted(id, StateName::Retrying, self.find_task(id)?.attempt)));
         }
-        let StartOver { payload, signals, .. } = command;
-        let payload = (!payload.is_empty()).then_some(payload);
-        if payload.is_some() {
-            self.require_own_payload(id)?;
-        }
+        self.require_own_payload(id)?;
 
+        let StartOver { payload, signals, .. } = command;
         let next_token = self.machine.counters.next_token;
         let place = self.machine.counters.next_task;
         self.machine.counters.next_task += 1;
         self.replace_records(id, deleted, signals);
         self.end_lease(id, LeaseEnd::StartedOver, Particulars::default(), |task| {
-            if let Some(payload) = &payload {
-                (task.payload_bytes, task.payload_is_bytes) = (payload_bytes(payload), false);
-                task.change_past(|past| {
-                    past.death_mut().into_iter().for_each(|it| it.has_payload = false)
-                });
-            }
+            (task.payload_bytes, task.payload_is_bytes) = (payload_bytes(&payload), false);
             *task.durable_mut() = counts;
             task.reset_attempts();
             task.set_error(None);
@@ -51,16 +45,16 @@ impl ApplyContext<'_> {
                 past.tokens.clear();
                 (past.payload_token, past.life, past.place) = (next_token, Some(life), Some(place));
             });
-            task.set_undone(false);
+            task.change_past(|past| {
+                past.death_mut().into_iter().for_each(|it| it.has_payload = false)
+            });
             if !task.lacks_stored_death() {
                 task.forget_passes();
             }
             task.set_wake(None);
         });
-        if let Some(payload) = payload {
-            self.work.add_payload(payload.len() as u64);
-            self.changes.payloads.push((id, payload));
-        }
+        self.work.add_payload(payload.len() as u64);
+        self.changes.payloads.push((id, payload));
         Ok(settled(accepted(id, StateName::Ready, 0)))
     }
 
@@ -80,15 +74,6 @@ impl ApplyContext<'_> {
             ignored: counts.records.checked_sub(counts.signals)?,
         };
         Some((life, counts, deleted))
-    }
-
-    fn awaited_before_start(&mut self, id: TaskId) -> Option<String> {
-        if let Some(reader) = self.failure_task_of(id) {
-            return Some(format!("its failure task {reader} has succeeded or is deleted"));
-        }
-        // That work would also cancel the children of the next life.
-        let cancels = self.machine.leftovers.contains_key(&(LeftoverRow::CHILDREN, id.get()));
-        cancels.then(|| "its children are cancelled".to_owned())
     }
 
     /// Returns one that needs the payload or the records. That of a workflow has its own payload.

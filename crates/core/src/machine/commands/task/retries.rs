@@ -4,7 +4,7 @@
 use ferry_types::limits::DUE_PER_ENTRY_MAX;
 use ferry_types::{LeaseId, LeaseToken, TaskId, record_names};
 
-use super::{accepted, wrong_state};
+use super::{accepted, require_retryable};
 use crate::command::{Record, RecordKind, Retry, RetryChildren, RetryFrom};
 use crate::machine::apply::{ApplyContext, ITEM_STEPS, require_room_for};
 use crate::machine::task::{Size, Task};
@@ -36,9 +36,7 @@ impl ApplyContext<'_> {
     pub(crate) fn retry_from(&mut self, command: &RetryFrom) -> Result<TaskChanged, Rejection> {
         let id = TaskId::new(command.task);
         let task = self.find_task(id)?;
-        if !task.is_dead() {
-            return Err(wrong_state(id, task.state().name()));
-        }
+        require_retryable(id, task)?;
         if task.index.get() != command.index {
             return Err(Rejection::TaskBusy(TaskBusy { task: id.get() }));
         }
