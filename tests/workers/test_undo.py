@@ -19,6 +19,11 @@ def saga(queue, last_step):
     return queue.enqueue("saga", script(run("charge"), last_step), max_attempts=1, undo=True)
 
 
+def add_dead_letter_queue(queue):
+    queue.request("PUT", f"/v1/queues/{queue.side}", {})
+    queue.request("PATCH", f"/v1/queues/{queue.name}", {"dead_letter_queue": queue.side})
+
+
 def ferry(queue, *arguments):
     """Returns the error message of a command."""
     command = [binary(), *map(str, arguments)]
@@ -27,14 +32,14 @@ def ferry(queue, *arguments):
 
 
 def test_nothing_runs_a_job_again_whose_charge_was_refunded(queue):
-    queue.request("PUT", f"/v1/queues/{queue.side}", {})
-    queue.request("PATCH", f"/v1/queues/{queue.name}", {"dead_letter_queue": queue.side})
+    add_dead_letter_queue(queue)
     queue.start_worker(SAGA=1)
     task = saga(queue, ship(queue))
     assert queue.until_reported("undone", task) == [{"id": task, "runs": ["charge"]}]
     queue.gate.touch()
     assert "enqueue a new one" in ferry(queue, "tasks", "retry", task)
     assert "enqueue a new one" in ferry(queue, "tasks", "retry", task, "--from", "charge")
+    assert "is dead" in ferry(queue, "tasks", "signal", task, "paid")
     assert not ferry(queue, "queues", "redrive", queue.name)
     assert not ferry(queue, "queues", "move", queue.name, "--to", queue.side)
     assert (queue.task(task)["state"], queue.task(task)["queue"]) == ("dead", queue.name)
@@ -53,6 +58,24 @@ def test_the_dead_child_of_an_undone_job_is_cancelled(queue):
     task = saga(queue, call(ship(queue)))
     queue.until_reported("undone", task)
     queue.until(first_child(queue, task), "cancelled")
+
+
+def test_a_child_of_an_undone_job_does_not_return_from_its_dead_letter_queue(queue):
+    add_dead_letter_queue(queue)
+    queue.start_worker(SAGA=1)
+    task = saga(queue, call(ship(queue)))
+    queue.until_reported("undone", task)
+    assert not ferry(queue, "queues", "move", queue.side)
+    assert queue.task(first_child(queue, task))["queue"] == queue.side
+
+
+def test_a_workflow_does_not_wait_for_the_retry_of_an_undone_job(queue):
+    queue.start_worker(SAGA=1)
+    first = {"ref": "a", "type": "saga", "payload": script(ship(queue)), "undo": True}
+    later = {"ref": "b", "type": "echo", "payload": 1, "depends_on": ["a"]}
+    tasks = [{"queue": queue.name, **it} for it in (first, later)]
+    queue.request("POST", "/v1/workflows", {"tasks": tasks, "wait_for_retry": True})
+    wait_until(lambda: queue.counts()["cancelled"], "the later job is cancelled")
 
 
 def test_a_cancellation_is_undone_too(queue):

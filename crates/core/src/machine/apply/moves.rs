@@ -5,6 +5,7 @@ use std::time::Duration;
 use ferry_types::{TaskId, Timestamp};
 
 use super::context::ApplyContext;
+use super::dependencies::has_failed;
 use super::events::task_event;
 use crate::event::EventName;
 use crate::machine::Machine;
@@ -117,7 +118,14 @@ impl Machine {
         let name = to.or_else(|| task.died_in())?;
         let is_alone =
             task.workflow().is_none() && self.tasks.waits.first_dependent(id, false).is_none();
-        let may_move = is_alone && !task.is_undone();
+        let is_abandoned = || task.died_in() == Some(name) && self.has_undone_parent(task);
+        let may_move = is_alone && !task.is_undone() && !is_abandoned();
         self.queues.number(name).filter(|number| *number != task.queue && may_move)
+    }
+
+    /// Returns true if a failure task reverses the work of which this child is a part.
+    fn has_undone_parent(&self, task: &Task) -> bool {
+        let parent = task.durable().and_then(|it| self.known_task(TaskId::new(it.parent)));
+        parent.is_some_and(|it| it.undoes() && !it.is_unfinished() && has_failed(it))
     }
 }

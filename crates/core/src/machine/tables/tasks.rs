@@ -300,7 +300,7 @@ impl Tasks {
     pub(crate) fn first_dependent(&self, dependency: TaskId) -> Option<TaskId> {
         // Most tasks have no dependants, and need not be looked up.
         let first = self.waits.first_dependent(dependency, false)?;
-        match self.get(dependency).is_some_and(Task::is_dead) {
+        match self.get(dependency).is_some_and(|it| it.is_dead() && !it.is_undone()) {
             true => self.waits.first_dependent(dependency, true),
             false => Some(first),
         }

@@ -164,7 +164,11 @@ impl Task {
     /// Returns true if it has died, and a failure task reverses its work. It then never runs again:
     /// nothing can show what that task has reversed, and what not.
     pub(crate) fn is_undone(&self) -> bool {
-        self.is_dead() && self.rules().is_some_and(|rules| rules.undo)
+        self.is_dead() && self.undoes()
+    }
+
+    pub(crate) fn undoes(&self) -> bool {
+        self.rules().is_some_and(|rules| rules.undo)
     }
 
     /// Returns true if its cancellation enqueues a failure task. A dead letter has ended already.

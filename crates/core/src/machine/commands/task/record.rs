@@ -21,7 +21,7 @@ impl ApplyContext<'_> {
             }
         };
         let task = self.find_task(id)?;
-        if !task.takes_records() {
+        if !task.takes_records() || task.is_undone() {
             return Err(wrong_state(id, task.state().name()));
         }
         let records =
