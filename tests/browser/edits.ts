@@ -46,7 +46,7 @@ const { id } = await send("POST", "/v1/queues/edits/tasks", { payload: "PAYLOAD"
 await open(`/tasks/${id}`);
 assert.match(await page.locator("#payload pre").innerText(), /"z": 25000000000000000001,\s+"price": 1\.10,\s+"a": \[\s+1e400/);
 await page.getByRole("link", { name: "Copy as curl" }).click();
-await page.getByRole("link", { name: "Copied" }).waitFor();
+await page.getByRole("link", { name: "Copied" }).and(page.locator("[data-keep]")).waitFor();
 const command = await page.evaluate(() => navigator.clipboard.readText());
 const curled = JSON.parse(execFileSync("sh", { input: command, encoding: "utf8", stdio: "pipe" }));
 assert.deepEqual(optionsOf(await stored(`/v1/tasks/${curled.id}`)), options);

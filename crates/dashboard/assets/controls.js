@@ -48,6 +48,9 @@ document.addEventListener("click", async (event) => {
     if (!response.ok) throw new Error(response.statusText);
     await navigator.clipboard.writeText(await response.text());
     link.textContent = "Copied";
+    // An update of the page must not remove this before it can be read.
+    link.toggleAttribute("data-keep", true);
+    setTimeout(() => link.removeAttribute("data-keep"), 2000);
   } catch {
     location.href = link.href;
   }
