@@ -58,7 +58,7 @@ impl Reads {
     pub(crate) async fn linearize(&self, timeout: Duration) -> Result<LogIndex, ReadError> {
         let deadline = Instant::now() + timeout;
         let index = time::timeout_at(deadline, self.read_index()).await;
-        let index = index.map_err(|_| ReadError::NoLeader)?;
+        let index = index.map_err(|_| ReadError::NoLeader)??;
         self.applied_by(index, deadline).await
     }
 
@@ -92,7 +92,7 @@ impl Reads {
     }
 
     /// Requests an index from the current leader until it returns one.
-    async fn read_index(&self) -> LogIndex {
+    async fn read_index(&self) -> Result<LogIndex, ReadError> {
         let mut leader = self.leader.clone();
         loop {
             let index = if leader.is_this_node() {
@@ -101,10 +101,12 @@ impl Reads {
                 self.ask_leader().await
             };
             if let Some(index) = index {
-                return LogIndex::new(index);
+                return Ok(LogIndex::new(index));
             }
-            // Ends early if the leader changes.
-            let _ = time::timeout(RETRY_PAUSE, leader.changed()).await;
+            // Ends early if the leader changes. On a stopped node, it would never wait.
+            if let Ok(Err(_)) = time::timeout(RETRY_PAUSE, leader.changed()).await {
+                return Err(ReadError::Stopped);
+            }
         }
     }
 

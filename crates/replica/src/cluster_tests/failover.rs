@@ -72,3 +72,12 @@ async fn a_known_leader_is_not_reported_as_a_change() {
     assert!(watch.changed().now_or_never().is_none(), "the change was reported again");
     cluster.stop().await;
 }
+
+/// A read that kept asking for the leader would occupy its thread, and keep the node from exiting.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_ends_when_its_node_stops() {
+    let cluster = Cluster::start(1).await;
+    let node = cluster.leader().await;
+    node.shutdown().await;
+    assert_eq!(node.linearize(TIMEOUT).await, Err(crate::ReadError::Stopped));
+}
