@@ -232,7 +232,9 @@ def test_a_refused_task_waits_for_room_and_without_a_delay_keeps_its_place():
     with all_reserved() as nodes:
         plain = {"queue": "next", "payload": 1}
         heavy = {"queue": "last", "payload": 1, "on_failure": True}
-        for queue, new in [("q", [plain, plain, plain | {"key": "k"}]), ("next", [heavy] * 99)]:
+        # The first successor takes the place of the acked task, so that the others have one depth.
+        first = [{"queue": "later", "payload": 1}, plain, plain, plain | {"key": "k"}]
+        for queue, new in [("q", first), ("next", [heavy] * 99)]:
             [task] = nodes.must(1, "POST", f"queues/{queue}/dequeue", {})["tasks"]
             wait_until(lambda task=task, new=new: transact(task, new) == 200, "it borrows")
         assert [refuse_and_release(it) for it in (1, 0)] == ["scheduled", "retrying"]
