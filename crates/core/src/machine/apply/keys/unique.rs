@@ -129,6 +129,7 @@ impl ApplyContext<'_> {
 
     /// Takes the unique key from a task, unless that was removed.
     pub(crate) fn free_unique_key(&mut self, id: TaskId) {
+        self.save_task(id);
         let Machine { tasks, queues, .. } = &mut *self.machine;
         if let Some(task) = tasks.get(id) {
             self.work.add_task(id, task.footprint());

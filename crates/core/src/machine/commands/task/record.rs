@@ -5,7 +5,7 @@ use ferry_types::{LeaseId, LeaseToken, TaskId};
 
 use super::{accepted, wrong_state};
 use crate::Rejection;
-use crate::command::{OnConflict, Record, RecordKind, Signal, StartChildren, UniqueEnd};
+use crate::command::{NewTask, OnConflict, Record, RecordKind, Signal, StartChildren, UniqueEnd};
 use crate::machine::apply::{ApplyContext, require_room_for};
 use crate::rejection::KeyNotOwned;
 use crate::reply::{Accepted, Enqueued};
@@ -41,7 +41,9 @@ impl ApplyContext<'_> {
         let (kind, task) = (RecordKind::Children.into(), self.machine.counters.next_task);
         let records = [Record { kind, child, task, count, ..record }];
         require_room_for(id, parent, &records)?;
-        for options in enqueue.tasks.iter_mut().map(|task| &mut task.options) {
+        // Each child is a new task. With an age, the owner of its unique key could stand for it.
+        for NewTask { options, age_ms, .. } in &mut enqueue.tasks {
+            *age_ms = None;
             options.depends_on.clear();
             let Some(unique) = &mut options.unique else { continue };
             unique.set_on_conflict(OnConflict::Reject);
