@@ -13,7 +13,9 @@ use serde_json::json;
 use tempfile::TempDir;
 
 /// Starts children in all ways that separate them from the command. Each process notes its id.
+/// The payload arrives after the worker has noted the command for its guardian.
 const SCRIPT: &str = r#"
+cat > /dev/null
 echo $PPID > worker
 child='echo $$ >> ids; exec sleep 60'
 sh -c "$child" &
