@@ -258,6 +258,8 @@ async fn certificates_and_their_authority_can_be_replaced_while_nodes_run() {
     connect(&before, leader).await.expect("the old certificate is valid");
 
     let steps = [(&old, &[&old, &new][..]), (&new, &[&old, &new]), (&new, &[&new])];
+    // A follower suspects its leader when a connection in the leader's name closes.
+    let mut open = Vec::new();
     for (issuer, trusted) in steps {
         for (replica, _) in cluster.nodes.values() {
             let host = host(replica.node());
@@ -265,8 +267,9 @@ async fn certificates_and_their_authority_can_be_replaced_while_nodes_run() {
             let certificates = handshake(replica).certificates.expect("the node has certificates");
             assert!(certificates.reload().expect("the files are valid"));
             for (other, _) in cluster.nodes.values() {
-                connect(&handshake(replica), other).await.expect("the nodes trust each other");
-                connect(&handshake(other), replica).await.expect("the nodes trust each other");
+                for (from, to) in [(replica, other), (other, replica)] {
+                    open.push(connect(&handshake(from), to).await.expect("they trust each other"));
+                }
             }
         }
     }
