@@ -22,6 +22,12 @@ def payloads_in(text):
     return re.findall(r"~p\d+~", text) + [base64.b64decode(it).decode() for it in encoded]
 
 
+def schedules_in(request):
+    if request.route.startswith("PUT /v1/applications"):
+        return request.body.get("schedules", {}).values()
+    return [request.body] if request.route.startswith("PUT /v1/schedules") else []
+
+
 class Permissions(Law):
     """No key brings a payload or record into a queue, or learns of one, beyond its permissions."""
 
@@ -35,8 +41,9 @@ class Permissions(Law):
         caller, allows = request.caller, self.history.allows
         for payload in payloads_in(json.dumps(request.body)):
             self.authors[payload] = caller
-            if request.route.startswith("PUT /v1/schedules") and answer.status < 300:
-                self.arrive(payload, request.body["queue"], request)
+        for schedule in schedules_in(request) if answer.status < 300 else []:
+            for payload in payloads_in(json.dumps(schedule)):
+                self.arrive(payload, schedule["queue"], request)
         # The failure task of a workflow follows the failed step, wherever that was moved.
         handlers = re.findall(r'"payload_json": "\W*(~p\d+~)', json.dumps(request.body))
         for payload in handlers if answer.status < 300 else []:
