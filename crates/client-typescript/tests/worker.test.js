@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 import { NonRetryableError, Snooze } from "ferry-queue";
-import { aborted, Cluster, gate, serve, startProgram, until } from "./support.js";
+import { aborted, Cluster, gate, serve, startProgram, startProxy, until } from "./support.js";
 
 const cluster = await Cluster.start();
 const thrower = (value) => () => {
@@ -125,7 +125,6 @@ for (const assign of ["pull", "least_loaded"]) {
   test(`a function that ignores its time limit keeps its slot (${assign})`, async (context) => {
     const ferry = cluster.app();
     const released = gate();
-    const reasons = [];
     let running = 0;
     let most = 0;
     const task = ferry.task({
@@ -134,7 +133,7 @@ for (const assign of ["pull", "least_loaded"]) {
       timeLimit: 2_000,
       async run(_, { signal, attempt }) {
         most = Math.max(most, ++running);
-        if (attempt === 1) await aborted(signal).then(() => reasons.push(signal.reason.code) && released);
+        if (attempt === 1) await aborted(signal).then(() => released);
         running--;
         return attempt;
       },
@@ -144,9 +143,21 @@ for (const assign of ["pull", "least_loaded"]) {
     const job = await task.enqueue();
     await worker.logged(/ignores task.signal/);
     released.open();
-    assert.deepEqual([await job.result(), most, reasons], [2, 1, ["time_limit"]]);
+    assert.deepEqual([await job.result(), most], [2, 1]);
   });
 }
+
+test("the signal names a time limit, even if the cluster does not answer", async (context) => {
+  const proxy = await startProxy(context, cluster.urls[0], ({ path }, forward) =>
+    path.endsWith("/extend") ? undefined : forward(),
+  );
+  const ferry = cluster.app({ servers: proxy.url });
+  const ended = gate();
+  const run = (_, { signal }) => aborted(signal).then(() => ended.open(signal.reason.code));
+  await ferry.task({ name: "slow", retry: { attempts: 1 }, timeLimit: 1_000, run }).enqueue();
+  serve(context, ferry);
+  assert.equal(await ended, "time_limit");
+});
 
 test("the signal names a cancellation and a lost lease, and long limits do not overflow timers", async (context) => {
   const ferry = cluster.app();
