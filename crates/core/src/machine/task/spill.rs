@@ -8,7 +8,7 @@ use super::Task;
 use super::attempts::LastError;
 use crate::footprint::counted;
 use crate::row::{ErrorKey, HISTORY_SLOTS, SpilledError, TaskRow, history_slots};
-use crate::{Change, StateName};
+use crate::Change;
 
 /// Errors up to this size stay in memory, such as "lease expired".
 const SHORT_ERROR_BYTES: usize = 32;
@@ -144,11 +144,10 @@ impl Task {
         self.details_mut().history.written = Box::default();
     }
 
-    /// Returns true if its row is never written again. An import can take the unique key of a
-    /// cancelled task.
+    /// Returns true if its row is never written again. An import or a stored request can take its
+    /// unique key.
     fn is_final(&self) -> bool {
-        self.retained_since().is_some()
-            && (self.state().name() != StateName::Cancelled || self.active_unique_key().is_none())
+        self.retained_since().is_some() && self.active_unique_key().is_none()
     }
 
     fn has_long_history(&self) -> bool {
