@@ -6,9 +6,9 @@ use ferry_types::TaskId;
 
 use super::Task;
 use super::attempts::LastError;
+use crate::Change;
 use crate::footprint::counted;
 use crate::row::{ErrorKey, HISTORY_SLOTS, SpilledError, TaskRow, history_slots};
-use crate::Change;
 
 /// Errors up to this size stay in memory, such as "lease expired".
 const SHORT_ERROR_BYTES: usize = 32;
