@@ -39,6 +39,8 @@ async fn a_follower_without_a_majority_starts_no_election() {
     let mut nodes = cluster.nodes.values().map(|(node, _)| node);
     let left = nodes.find(|node| ![leader.node(), other.node()].contains(&node.node()));
     let left = left.expect("three nodes");
+    // The first leader needs only one follower, so the other may not know the members yet.
+    cluster.linearize().await;
     other.shutdown().await;
     leader.shutdown().await;
     assert_eq!(candidacy_of(left, leader.node()).await, Candidacy::Forbidden);
