@@ -208,12 +208,12 @@ def test_requests_that_reach_their_time_limit_cause_a_pause(queue, target, push)
     queue.post({"tasks": [{"payload": 0, "time_limit_ms": 1000, "max_attempts": 1}] * 12})
     pusher.until_printed("keeps failing")
     queue.until_count("dead", 12)
-    # Three failures alone cause no pause, so these would follow each other at once.
+    # Four failures alone cause no pause. Two can come from dequeues before the last pause.
     target.requests.clear()
     target.always(500)
-    queue.post({"tasks": [{"payload": 0, "max_attempts": 1}] * 3})
-    first, second, third = (request.time for request in target.until_requests(3))
-    assert second - first > 0.15 and third - second > 0.3
+    queue.post({"tasks": [{"payload": 0, "max_attempts": 1}] * 4})
+    *_, before, last = target.until_requests(4)
+    assert last.time - before.time > 0.15
 
 
 def test_a_task_that_crashes_the_target_after_an_outage_uses_its_attempts(queue, push):
