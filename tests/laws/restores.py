@@ -15,10 +15,11 @@ class Restores(Law):
         scratch.mkdir()
         # Few histories end with such a workflow.
         step = {"ref": "a", "queue": "new", "payload": 1, "ttl_ms": HOUR}
+        later = {"ref": "b", "queue": "new", "payload": 2, "depends_on": ["a"], "on_cancel": True}
         old.must(
             "POST",
             "workflows",
-            {"tasks": [step], "on_failure": {"type": "undo", "payload_json": "1"}},
+            {"tasks": [step, later], "on_failure": {"type": "undo", "payload_json": "1"}},
         )
         download(old, scratch / "backup")
         settings = SETTINGS | {"shift": old.shift, "backup": scratch / "backup"}

@@ -45,6 +45,13 @@ pub struct QueueContents {
     pub payload_bytes: u64,
 }
 
+/// Returns true if the end of its lease, or of another task, can start the handler of `on_cancel`.
+fn can_handle_cancellation(task: &TaskRow) -> bool {
+    let has_parent = task.durable.as_ref().is_some_and(|it| it.parent != 0);
+    let is_exposed = has_parent || matches!(task.state(), StateName::Blocked | StateName::Leased);
+    task.options.on_cancel && (task.held || is_exposed && !task.has_outcome())
+}
+
 /// A row whose checksum is right, but that this version cannot use.
 pub(super) enum InvalidRow {
     Level(u32),
@@ -95,7 +102,7 @@ impl Contents {
                     let has_deadline = task.ttl_ends_at_ms.or(task.expires_at_ms).is_some();
                     let can_fail = has_deadline && !task.has_outcome();
                     self.endangered_workflows.extend(task.workflow.filter(|_| can_fail));
-                    if task.options.on_failure && can_fail {
+                    if task.options.on_failure && can_fail || can_handle_cancellation(&task) {
                         let name = format!("{}{FAILURE_SUFFIX}", task.options.task_type());
                         *self.failure_tasks.entry(name).or_default() += 1;
                     }
