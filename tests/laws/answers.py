@@ -183,6 +183,11 @@ class Deliveries(Law):
                 self.require(lease == delivered, f"{request} got {delivered}, but read {lease}")
 
 
+def step_name(record):
+    """Leaves out the queues in which the record of a dead letter does not count."""
+    return re.sub(r"^\$ferry:not-in:\S+ ", "", record.get("name", ""))
+
+
 class Records(Law):
     """Confirmed records stay for a life, each run of a child reports once, and totals wake."""
 
@@ -210,9 +215,9 @@ class Records(Law):
                 # Times change when the clock is set back.
                 self.check(tasks[name], without({"at"}, records[: tasks[name].get("records")]))
         for name, sent in self.confirmed:
-            stored = [(it.get("name"), it.get("value")) for it in self.known.get(name, [])]
+            stored = [(step_name(it), it.get("value")) for it in self.known.get(name, [])]
             is_there = (sent["name"], sent.get("value")) in stored
-            self.require(is_there or name not in tasks, f"{name} lacks {sent}")
+            self.require(is_there or name not in tasks, f"{name} lacks {sent}, and has {stored}")
         self.confirmed = []
 
     def check(self, task, records):

@@ -33,7 +33,9 @@ class Promises(Law):
             is_free = self.keys.pop(key, 0) <= history.hours or route.endswith("import")
             self.require(is_free, f"{task} has got a key that is still taken")
             if until != "done" and "unique_ends" not in task:
-                self.keys[key] = history.hours + until / HOUR
+                # The key of a stored request counts from the time at which it was stored.
+                is_old = bool(request) and f"age_ms={HOUR}" in f"{request.path} {request.body}"
+                self.keys[key] = history.hours + until / HOUR - is_old
 
     def free_keys(self, before, purge):
         def keys_of(tasks):

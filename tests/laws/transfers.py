@@ -156,7 +156,8 @@ class Inverse(Law):
         for one, other in zip(old, new, strict=True):
             one.pop("record_list", None)
             free = may_differ(one, old, millis(lines[0]["ferry_export"]["time"]))
-            if "wake" in one and other["state"] == "blocked":
+            # It runs after its dependencies, also after dead ones, and then waits again.
+            if "wake" in one and other.get("depends_on"):
                 free |= {"wake", "run_at"}
             expected, found = essence(one, free, ids), essence(other, free, None)
             self.require(expected == found, f"{expected} came back as {found}")
