@@ -7,10 +7,10 @@ use super::{Task, TaskState};
 const DETAILS: u64 = 112;
 /// The data of failed attempts.
 const PAST: u64 = 96;
-/// A lease, a short history and error, and the counters of records.
-const REST: u64 = 272;
+/// A lease, its history, a short error, the counters of records, and a wait for room.
+const REST: u64 = 336;
 /// A failure task at its enqueue, with the place of the records but without its labels.
-const FAILURE_TASK: u64 = 510;
+const FAILURE_TASK: u64 = 600;
 /// The stored death of a dead letter.
 pub(crate) const DEATH_BYTES: u64 = 160;
 /// The group of a key, or its bucket.
