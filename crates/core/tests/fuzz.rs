@@ -2,9 +2,13 @@
 //! therefore survive every entry that it can read, even one that the API would never write.
 
 use bytes::Bytes;
+use ferry_core::command::Proposal;
+use ferry_core::reply::Refused;
+use ferry_core::row::StoredReply;
 use ferry_core::{Entry, Machine};
 use ferry_fuzz::Format;
 use ferry_types::LogIndex;
+use prost::Message;
 
 /// Number of entries after which a new machine starts, so that small ids refer to existing tasks.
 const ENTRIES_PER_MACHINE: u64 = 100;
@@ -23,4 +27,17 @@ fn fuzzed_commands_keep_the_invariants() {
         assert_eq!(machine.check(), Ok(()));
         true
     });
+}
+
+/// The tags of a `oneof` are listed twice, and prost panics at one that only its field has.
+#[test]
+fn no_tag_of_a_long_oneof_causes_a_panic() {
+    for tag in 1..100 {
+        let mut field = Vec::new();
+        prost::encoding::bytes::encode(tag, &Vec::new(), &mut field);
+        let field = field.as_slice();
+        drop((Proposal::decode(field), Refused::decode(field)));
+        let stored = StoredReply::decode(field).unwrap_or_default();
+        assert!(stored.reply.is_none() || stored.encode_to_vec()[0] == field[0], "{tag}");
+    }
 }
