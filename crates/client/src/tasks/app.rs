@@ -51,7 +51,7 @@ pub struct AppBuilder<S> {
     state: S,
     client: Option<Client>,
     declared: Declared,
-    tasks: Vec<(String, DeclaredTask)>,
+    tasks: Vec<Result<(String, DeclaredTask), Error>>,
     schedules: Vec<(String, Schedule, ScheduledStep)>,
 }
 
@@ -98,7 +98,10 @@ impl<S: Clone + Send + Sync + 'static> AppBuilder<S> {
 
     /// Declares a task, as in `task(WELCOME.run(welcome))`.
     pub fn task<E>(mut self, definition: Definition<S, E>) -> Self {
-        self.tasks.extend(definition.bind(&self.state));
+        match definition.bind(&self.state) {
+            Ok(tasks) => self.tasks.extend(tasks.into_iter().map(Ok)),
+            Err(error) => self.tasks.push(Err(error)),
+        }
         self
     }
 
@@ -135,7 +138,8 @@ impl<S: Clone + Send + Sync + 'static> AppBuilder<S> {
         declared.queues.entry(declared.home.clone()).or_insert_with(|| json!({}));
         declared.queues.iter().try_for_each(|(name, fields)| check_queue(name, fields))?;
         declared.check_options("the defaults")?;
-        for (name, task) in self.tasks {
+        for task in self.tasks {
+            let (name, task) = task?;
             if task.batch.is_some_and(|batch| !(1..=WORKER_SLOTS_MAX).contains(&batch.size)) {
                 return Err(invalid(
                     &name,

@@ -10,8 +10,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::context::{Boxed, Ending};
-use super::errors::Decision;
+use super::errors::{Decision, invalid};
 use super::{BoxError, Context, Options, RunFailed, Task, TaskError};
+use crate::Error;
 
 /// Returns an ending for each job, or an error of the whole call. Only a batch has several jobs.
 pub(super) type Function =
@@ -43,6 +44,7 @@ pub struct Definition<S, E> {
     retry_on: RetryOn<E>,
     on_failure: Option<Handler<S>>,
     on_cancel: Option<Handler<S>>,
+    undo: Option<Handler<S>>,
 }
 
 impl<I: DeserializeOwned + Send + 'static, O: Serialize + 'static> Task<I, O> {
@@ -89,6 +91,7 @@ impl<I: DeserializeOwned + Send + 'static, O: Serialize + 'static> Task<I, O> {
             retry_on: Arc::new(|_| true),
             on_failure: None,
             on_cancel: None,
+            undo: None,
         }
     }
 }
@@ -142,8 +145,8 @@ impl<S: Clone + Send + Sync + 'static, E> Definition<S, E> {
         }
     }
 
-    /// Sets the function that undoes the work of a job that has died, expired or been cancelled. It
-    /// replaces `on_failure` and `on_cancel`. The dead job cannot be retried.
+    /// Sets the function that undoes the work of a job that has died, expired or been cancelled.
+    /// The task must have neither `on_failure` nor `on_cancel`. The dead job cannot be retried.
     /// All nodes need format level 4.
     pub fn undo<I, X, F>(self, handler: impl Fn(Context<S>, I) -> F + Send + Sync + 'static) -> Self
     where
@@ -151,31 +154,30 @@ impl<S: Clone + Send + Sync + 'static, E> Definition<S, E> {
         X: Into<BoxError> + 'static,
         F: Future<Output = Result<(), X>> + Send + 'static,
     {
-        let handler = Arc::new(handler);
-        let copy = handler.clone();
-        Self { options: self.options.undo(true), ..self }
-            .on_failure(move |task, input| handler(task, input))
-            .on_cancel(move |task, input| copy(task, input))
+        let bind = for_one(handler);
+        Self {
+            options: self.options.undo(true).on_failure(true).on_cancel(true),
+            undo: Some(Box::new(|state| bind(state, Arc::new(|_| true)))),
+            ..self
+        }
     }
 
     /// Returns the task and its failure task, each with the type of its jobs.
-    pub(super) fn bind(
-        self,
-        state: &S,
-    ) -> impl Iterator<Item = (String, DeclaredTask)> + use<S, E> {
-        let Self { name, options, batch, bind, retry_on, on_failure, on_cancel } = self;
-        let [on_failure, on_cancel] =
-            [on_failure, on_cancel].map(|bind| Some(bind?(state.clone())));
-        let handler = (on_failure.is_some() || on_cancel.is_some()).then(|| {
-            let task = DeclaredTask {
-                options: Options::new(),
-                function: Some(either(on_failure, on_cancel)),
-                batch: None,
-            };
+    pub(super) fn bind(self, state: &S) -> Result<Vec<(String, DeclaredTask)>, Error> {
+        let Self { name, options, batch, bind, retry_on, on_failure, on_cancel, undo } = self;
+        let handler = match [undo, on_failure, on_cancel].map(|bind| Some(bind?(state.clone()))) {
+            [undo, None, None] => undo,
+            [None, on_failure, on_cancel] => Some(either(on_failure, on_cancel)),
+            [Some(_), ..] => {
+                return Err(invalid(&name, "`undo` replaces `on_failure` and `on_cancel`"));
+            }
+        };
+        let handler = handler.map(|it| {
+            let task = DeclaredTask { options: Options::new(), function: Some(it), batch: None };
             (format!("{name}{FAILURE_SUFFIX}"), task)
         });
         let function = bind.map(|bind| bind(state.clone(), retry_on));
-        handler.into_iter().chain([(name, DeclaredTask { options, function, batch })])
+        Ok(handler.into_iter().chain([(name, DeclaredTask { options, function, batch })]).collect())
     }
 }
 

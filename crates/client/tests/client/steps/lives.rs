@@ -98,6 +98,20 @@ async fn a_job_that_was_undone_cannot_be_retried() -> Outcome<()> {
 }
 
 #[tokio::test]
+async fn no_other_handler_takes_the_place_of_an_undo() {
+    let main = || MAIN.run(|job: Steps, _| async move { Outcome::Ok(run(&job, "charge").await?) });
+    for task in [
+        main().undo(undo).on_failure(undo),
+        main().undo(undo).on_cancel(undo),
+        main().on_failure(undo).undo(undo),
+        main().on_cancel(undo).undo(undo),
+    ] {
+        let error = App::builder("steps", World::default()).task(task).build().unwrap_err();
+        assert!(error.to_string().contains("`undo` replaces"), "{error}");
+    }
+}
+
+#[tokio::test]
 async fn the_log_survives_a_wait() -> Outcome<()> {
     let test = Test::new(|job| async move {
         job.log("begun");
