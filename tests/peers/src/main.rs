@@ -151,8 +151,7 @@ async fn compare(arguments: &Arguments) -> Result<(), RequestError> {
     let conditions = report::conditions(arguments);
     let results = Runner::run(arguments).await;
     let table = report::table(&results, &arguments.systems());
-    let text = format!("{conditions}\n{table}");
-    println!("{text}");
+    println!("{conditions}\n{table}");
     if arguments.suite == Some(Suite::Summary) {
         println!("{}", report::summary(&results));
     }
@@ -169,7 +168,10 @@ async fn compare(arguments: &Arguments) -> Result<(), RequestError> {
             eprintln!("bench-peers: {path} not changed, because the comparison is incomplete");
             Ok(())
         }
-        Some(path) => report::replace_in_document(path, &text),
+        Some(path) => {
+            let table = report::table(&results, &System::PUBLISHED);
+            report::replace_in_document(path, &format!("{conditions}\n{table}"))
+        }
         None => Ok(()),
     }
 }

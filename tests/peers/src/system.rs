@@ -22,6 +22,10 @@ impl System {
     pub(crate) const ALL: [Self; 6] =
         [Self::Ferry, Self::Baseline, Self::Floor, Self::Rabbitmq, Self::Nats, Self::NatsDefault];
 
+    /// The systems in the tables and the chart of the manual.
+    pub(crate) const PUBLISHED: [Self; 4] =
+        [Self::Ferry, Self::Rabbitmq, Self::Nats, Self::NatsDefault];
+
     pub(crate) const fn is_ferry(self) -> bool {
         matches!(self, Self::Ferry | Self::Baseline)
     }

@@ -16,8 +16,6 @@ const PANELS: [(&str, &str); 6] = [
     ("16 workers that take batches", "drain-by-100"),
 ];
 
-const SYSTEMS: [System; 4] = [System::Ferry, System::Rabbitmq, System::Nats, System::NatsDefault];
-
 const MARGIN: f64 = 24.0;
 const HEADER_HEIGHT: f64 = 96.0;
 const PANEL_WIDTH: f64 = 440.0;
@@ -37,14 +35,15 @@ pub(crate) fn chart(results: &Results) -> String {
         let x = MARGIN + (index % 2) as f64 * PANEL_WIDTH;
         let y = HEADER_HEIGHT + (index / 2) as f64 * PANEL_HEIGHT;
         canvas.heading((x, y), title);
-        bars(&mut canvas, (x, y), SYSTEMS.map(|system| results.median(system, case, RATE)));
+        let rates = System::PUBLISHED.map(|system| results.median(system, case, RATE));
+        bars(&mut canvas, (x, y), rates);
     }
     canvas.into_svg()
 }
 
 fn bars(canvas: &mut Canvas, (x, mut y): (f64, f64), rates: [Option<f64>; 4]) {
     let highest = rates.into_iter().flatten().fold(1.0, f64::max);
-    for (system, rate) in SYSTEMS.into_iter().zip(rates) {
+    for (system, rate) in System::PUBLISHED.into_iter().zip(rates) {
         let rate = rate.filter(|rate| *rate > 0.0);
         let (colour, stripes) = match system {
             System::Ferry => ("#1f6feb", "none"),

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use super::number;
 use crate::Arguments;
 use crate::system::System;
 
@@ -21,7 +22,7 @@ pub(crate) fn conditions(arguments: &Arguments) -> String {
     find_mount.args(["-n", "-o", "FSTYPE", "-T"]).arg(&arguments.folder);
     let file_system = known(first_line(&mut find_mount));
     let sync_time = sync_time(&arguments.folder).ok();
-    let sync_time = known(sync_time.map(|time| format!("{} us", time.as_micros())));
+    let sync_time = known(sync_time.map(|time| format!("{} us", number(time.as_secs_f64() * 1e6))));
     let mut lines = vec![
         format!(
             "Machine: {cores} cores ({cpu}), {memory} of memory, Linux {linux}. The nodes and the \
