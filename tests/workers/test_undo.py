@@ -53,20 +53,16 @@ def test_nothing_runs_a_job_again_whose_charge_was_refunded(queue):
     assert ran(queue) == ["charge", "ship"]
 
 
-def test_the_dead_child_of_an_undone_job_is_cancelled(queue):
+@pytest.mark.parametrize("has_dead_letter_queue", [False, True])
+def test_the_dead_descendants_of_an_undone_job_are_cancelled(queue, has_dead_letter_queue):
+    if has_dead_letter_queue:
+        add_dead_letter_queue(queue)
     queue.start_worker(SAGA=1)
-    task = saga(queue, call(ship(queue)))
+    task = saga(queue, call(call(ship(queue))))
     queue.until_reported("undone", task)
-    queue.until(first_child(queue, task), "cancelled")
-
-
-def test_a_child_of_an_undone_job_does_not_return_from_its_dead_letter_queue(queue):
-    add_dead_letter_queue(queue)
-    queue.start_worker(SAGA=1)
-    task = saga(queue, call(ship(queue)))
-    queue.until_reported("undone", task)
-    assert not ferry(queue, "queues", "move", queue.side)
-    assert queue.task(first_child(queue, task))["queue"] == queue.side
+    child = first_child(queue, task)
+    queue.until(child, "cancelled")
+    queue.until(first_child(queue, child), "cancelled")
 
 
 def test_a_workflow_does_not_wait_for_the_retry_of_an_undone_job(queue):
@@ -78,12 +74,16 @@ def test_a_workflow_does_not_wait_for_the_retry_of_an_undone_job(queue):
     wait_until(lambda: queue.counts()["cancelled"], "the later job is cancelled")
 
 
-def test_a_cancellation_is_undone_too(queue):
+def test_a_cancellation_is_undone_too_and_no_import_brings_the_job_back(queue):
     queue.start_worker(SAGA=1)
     task = saga(queue, GO)
     until_waiting(queue, task)
+    file = queue.gate.with_name("export")
+    assert not ferry(queue, "export", queue.name, "--output", file)
     queue.request("DELETE", f"/v1/tasks/{task}")
     assert queue.until_reported("undone", task) == [{"id": task, "runs": ["charge"]}]
+    assert not ferry(queue, "import", file)
+    assert queue.counts()["scheduled"] == 0
 
 
 def test_a_job_with_another_failure_handler_continues_with_its_records(queue):

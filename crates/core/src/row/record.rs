@@ -75,6 +75,9 @@ pub struct Durable {
     /// Size of these.
     #[prost(uint32, tag = "17")]
     pub note_bytes: u32,
+    /// True if the parent or another ancestor has `undo`.
+    #[prost(bool, tag = "18")]
+    pub ancestor_undoes: bool,
 }
 
 impl Durable {

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use ferry_core::command::{
-    Action, Dequeue, FailureTask, NewTask, Rate, Settle, Step, TaskFilter, UniqueEnd,
+    Action, Dequeue, FailureTask, NewTask, Rate, Settle, Step, TaskFilter, TaskIdentity, UniqueEnd,
 };
 use ferry_core::{Applied, Change, Command, Direction, Entry, Machine, StateName, TaskView};
+use ferry_types::TaskId;
 
 const INTERVALS_MS: [u64; 2] = [50, 5_000];
 
@@ -97,7 +98,10 @@ impl Options {
                 .map(|at| self.before[at].clone());
             check_unique_key(task);
             assert!(task.failed.is_none() || task.options.ttl_ms.is_none(), "{task:?} can expire");
-            old.iter().for_each(|old| check_undo(old, task));
+            match &old {
+                Some(old) => check_undo(machine, old, task),
+                None => check_copy(machine, task),
+            }
             if old.as_ref().is_some_and(|old| !old.state.is_finished()) {
                 check_failure_task(task, &tasks, applied);
             }
@@ -151,10 +155,30 @@ fn check_failure_task(task: &TaskView, all: &[TaskView], applied: &Applied) {
     assert!(may_be_gone || all.iter().any(handles), "{task:?} has no failure task");
 }
 
-/// A task whose work is undone neither runs again nor becomes a dead letter.
-fn check_undo(old: &TaskView, task: &TaskView) {
-    let is_letter = |it: &TaskView| it.moved.as_ref().is_some_and(|it| it.from.is_some());
+/// A task whose work is undone never runs again. Neither it nor a descendant becomes a dead letter.
+fn check_undo(machine: &Machine, old: &TaskView, task: &TaskView) {
     let has_returned = old.state == StateName::Dead && !task.state.is_finished();
-    let has_moved = is_letter(task) && !is_letter(old);
-    assert!(!(task.options.undo && (has_returned || has_moved)), "{task:?} was undone");
+    assert!(!(task.options.undo && has_returned), "{task:?} was undone");
+    let is_letter = |it: &TaskView| it.moved.as_ref().is_some_and(|it| it.from.is_some());
+    if is_letter(task) && !is_letter(old) {
+        let parent = |it: &TaskView| machine.task(TaskId::new(it.durable.as_ref()?.parent));
+        let mut line = std::iter::successors(Some(task.clone()), parent);
+        assert!(!line.any(|it| it.options.undo), "{task:?} is out of the reach of an undo");
+    }
+}
+
+/// No import brings back the steps that a cancellation has undone.
+fn check_copy(machine: &Machine, task: &TaskView) {
+    let Some(identity) = &task.options.imported_from else { return };
+    let original = machine.task(TaskId::new(identity.task));
+    let original = original.filter(|it| it.queue == task.queue && it.index < task.index);
+    assert_ne!(original.and_then(|it| if_undone(machine, &it)), Some(**identity), "it was undone");
+}
+
+/// Returns the identity of a cancelled task whose failure task reverses recorded steps.
+pub(super) fn if_undone(machine: &Machine, task: &TaskView) -> Option<TaskIdentity> {
+    let has_steps = task.durable.as_ref().is_some_and(|it| it.records > it.signals);
+    let enqueued_at_ms = machine.time_offset().real(task.enqueued_at).as_millis();
+    (task.state == StateName::Cancelled && task.options.undo && has_steps)
+        .then_some(TaskIdentity { task: task.id.get(), enqueued_at_ms })
 }

@@ -4,6 +4,7 @@ use ferry_core::command::{Action, Dequeue, Record, RecordKind, RoomWait, Settle,
 use ferry_core::{Applied, Change, Command, Entry, EventName, Feature, StateName};
 use ferry_types::TaskId;
 
+use super::options::if_undone;
 use crate::checked_machine::CheckedMachine;
 
 static VALUE: [u8; 2 << 20] = [b'1'; 2 << 20];
@@ -67,6 +68,13 @@ pub(super) fn add_to(entry: &mut Entry, checked: &CheckedMachine, random: &mut f
             Command::Import(import) => {
                 for task in import.tasks.iter_mut().take(2) {
                     (task.records, task.wake) = (vec![record.clone(); random.usize(0..4)], wake);
+                }
+                let ids = (1..machine.next_task().get()).map(TaskId::new);
+                let undone = ids
+                    .filter_map(|id| machine.task(id))
+                    .filter_map(|it| Some((if_undone(machine, &it)?, it.queue)));
+                for (task, (identity, queue)) in import.tasks.iter_mut().zip(undone) {
+                    (task.original, task.task.queue) = (identity, queue.into());
                 }
             }
             Command::Settle(Settle { items }) | Command::Dequeue(Dequeue { settle: items, .. }) => {

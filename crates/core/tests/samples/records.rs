@@ -38,6 +38,7 @@ pub(crate) fn check(golden: &mut crate::Golden) {
         room: None,
         notes: 0,
         note_bytes: 0,
+        ancestor_undoes: false,
     };
     golden.check((
         "row-durable-room",
@@ -135,6 +136,7 @@ fn check_lives(golden: &mut crate::Golden) {
     golden.check(("row-former-unique-key", PastLeases { unique, ..PastLeases::default() }));
     let undo = ferry_core::command::TaskOptions { undo: true, ..Default::default() };
     golden.check(("row-undo", undo));
+    golden.check(("row-ancestor-undoes", Durable { ancestor_undoes: true, ..Durable::default() }));
     let undone = ferry_core::rejection::WrongState { is_undone: true, ..Default::default() };
     golden.check(("row-undone-state", undone));
     golden.check(("row-failed-records", FailedTask { records, ..failed.clone() }));

@@ -5,7 +5,6 @@ use std::time::Duration;
 use ferry_types::{TaskId, Timestamp};
 
 use super::context::ApplyContext;
-use super::dependencies::has_failed;
 use super::events::task_event;
 use crate::event::EventName;
 use crate::machine::Machine;
@@ -16,10 +15,12 @@ use crate::{Feature, Rejection};
 
 impl ApplyContext<'_> {
     /// Moves a task that has just died to the dead-letter queue of its queue. Returns false if it
-    /// stays dead, because there is no such queue, or no room in it.
+    /// stays dead, for example because there is no such queue, or no room in it.
     pub(super) fn move_to_dead_letter_queue(&mut self, id: TaskId) -> bool {
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
         let name = self.settings(task.queue).dead_letter_queue.as_deref();
+        // An undo must cancel all descendants, and no cancellation reaches a dead letter.
+        let name = name.filter(|_| !task.is_within_undo());
         let Some(target) = name.and_then(|name| self.machine.destination(id, task, Some(name)))
         else {
             return false;
@@ -118,14 +119,7 @@ impl Machine {
         let name = to.or_else(|| task.died_in())?;
         let is_alone =
             task.workflow().is_none() && self.tasks.waits.first_dependent(id, false).is_none();
-        let is_abandoned = || task.died_in() == Some(name) && self.has_undone_parent(task);
-        let may_move = is_alone && !task.is_undone() && !is_abandoned();
+        let may_move = is_alone && !task.is_undone();
         self.queues.number(name).filter(|number| *number != task.queue && may_move)
-    }
-
-    /// Returns true if a failure task reverses the work of which this child is a part.
-    fn has_undone_parent(&self, task: &Task) -> bool {
-        let parent = task.durable().and_then(|it| self.known_task(TaskId::new(it.parent)));
-        parent.is_some_and(|it| it.undoes() && !it.is_unfinished() && has_failed(it))
     }
 }

@@ -184,10 +184,11 @@ impl ApplyContext<'_> {
     }
 
     /// Returns a task unless it was cancelled. A purge cancels the tasks that depend on the removed
-    /// ones, and an import must undo that too.
+    /// ones, and an import must undo that too. But a copy must not go on from steps that are undone.
     fn uncancelled(&self, id: TaskId) -> Option<(TaskId, &Task)> {
         let task = self.machine.known_task(id)?;
-        (task.state().name() != StateName::Cancelled).then_some((id, task))
+        let stays = task.undoes() && task.has_taken_steps();
+        (stays || task.state().name() != StateName::Cancelled).then_some((id, task))
     }
 
     /// Records the original of a task, and collects its dependencies, including `others`, in its

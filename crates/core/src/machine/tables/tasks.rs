@@ -264,10 +264,12 @@ impl Tasks {
 
     /// Makes a task the child with this number.
     pub(crate) fn link(&mut self, parent: TaskId, id: TaskId, number: u32) {
+        let ancestor_undoes = self.get(parent).is_some_and(Task::is_within_undo);
         let mut task = self.table.get_mut(id).expect("the caller has checked that the task exists");
         self.indexes.remove(id, &task);
         let durable = task.durable_mut();
         (durable.parent, durable.child, durable.owes_outcome) = (parent.get(), number, true);
+        durable.ancestor_undoes = ancestor_undoes;
         self.indexes.insert(id, &task);
         self.children.insert((parent, id));
     }

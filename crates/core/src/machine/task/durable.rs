@@ -41,9 +41,17 @@ impl Task {
 
     /// Returns false if recorded steps or a parent rely on its payload.
     pub(crate) fn is_replaceable(&self) -> bool {
-        self.durable().is_none_or(|it| {
-            it.records == it.signals && !it.owes_outcome && self.life() == Life::default()
-        })
+        !self.has_taken_steps() && self.owed_parent().is_none()
+    }
+
+    /// Also counts the steps before it has started over.
+    pub(crate) fn has_taken_steps(&self) -> bool {
+        self.durable().is_some_and(|it| it.records != it.signals || self.life() != Life::default())
+    }
+
+    /// Returns true if the task or one of its ancestors has `undo`.
+    pub(crate) fn is_within_undo(&self) -> bool {
+        self.undoes() || self.durable().is_some_and(|it| it.ancestor_undoes)
     }
 
     /// Returns the parent, unless that has got the outcome.
