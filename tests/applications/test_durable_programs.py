@@ -4,10 +4,11 @@ import json
 import os
 from collections import Counter, defaultdict
 from contextlib import closing
+from functools import partial
 
 import pytest
 
-from cluster import Cluster
+from cluster import Cluster, create_key, wait_until
 from ordeal import DISPLACED, WORKERS, Ordeal
 from programs import Generator, Guarded, can_fail, is_possible, lives
 
@@ -33,6 +34,23 @@ def test_durable_laws_of_caught_failures(language, seed, tmp_path):
     with Cluster(1) as cluster, closing(Ordeal(cluster, language, tmp_path, seed)) as ordeal:
         programs = enqueue(ordeal, seed, Guarded)
         judge(ordeal, programs, ordeal.run_undisturbed(), violations_of_guards)
+
+
+@pytest.mark.parametrize("language", WORKERS)
+def test_a_worker_that_may_not_start_over_leaves_the_job_to_another(language, tmp_path):
+    body = {"id": "0.1", "do": "loop", "parts": []}
+    life = {"id": "0", "blocks": False, "cleanup": False, "body": body}
+    with Cluster(1) as cluster, closing(Ordeal(cluster, language, tmp_path, 0)) as ordeal:
+        ordeal.versions = [{"FERRY_API_KEY": create_key(cluster, ordeal.queue, "consume")}, {}]
+        ordeal.request("PATCH", ordeal.path, {"max_attempts": 1})
+        ordeal.enqueue(life | {"next": life}, [])
+        job = partial(ordeal.request, "GET", f"/v1/tasks/{ordeal.jobs[0]}")
+        ordeal.start_worker(0)
+        wait_until(lambda: "produce" in job().get("last_error", ""), "the refusal")
+        assert job()["state"] != "dead"
+        ordeal.workers[0].terminate()
+        ordeal.start_worker(1)
+        wait_until(lambda: job()["state"] == "succeeded", "the job succeeds")
 
 
 def check(ordeal, seed, **options):

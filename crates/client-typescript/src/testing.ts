@@ -203,7 +203,7 @@ export class Capture {
       throw new RequestRejected({ status: 422, code: "idempotency_mismatch", detail: "another job has had this key" });
     }
     if (task === undefined) throw new RequestRejected({ status: 404, code: "task_not_found", detail: "no such job" });
-    if (task.state === "succeeded" || task.state === "cancelled")
+    if (task.state === "succeeded" || task.state === "cancelled" || (task.state === "dead" && task.undo))
       throw new RequestRejected({ status: 409, code: "wrong_state" });
     this.#memory.append(task, { kind: "signal", name, value });
     if (key) this.#signalKeys.set(key, task);

@@ -63,7 +63,11 @@ export function ofError(error: unknown, isRetried?: (error: unknown) => boolean)
 
 /** Returns the outcome for a task that a worker with newer code may run within some time. */
 export function ofRefusal(error: unknown, waitMs: number): Outcome {
-  const outcome = ofError(error);
+  return declined(ofError(error), waitMs);
+}
+
+/** Makes a failure use no attempt for `waitMs`. */
+export function declined(outcome: Outcome, waitMs: number): Outcome {
   return outcome.action === "nack" && !outcome.dead && waitMs > 0
     ? { ...outcome, declineMs: Math.min(waitMs, DECLINE_MS_MAX) }
     : outcome;

@@ -121,10 +121,10 @@ export class Lane {
   /** Runs jobs until the worker stops. Those that still run after the grace period are interrupted and released. */
   async serve(): Promise<void> {
     const { registration, changes } = this;
-    const { ferry, journal, stopping, graceOver, fail } = this.#shared;
+    const { ferry, journal, stopping, graceOver, fail, deployWaitMs } = this.#shared;
     const closed = new AbortController();
     setMaxListeners(0, closed.signal);
-    const settlements = new Settlements(ferry.cluster, journal, changes, closed.signal);
+    const settlements = new Settlements(ferry.cluster, journal, changes, closed.signal, deployWaitMs);
     const parts: Parts = { sender: ferry.cluster, journal, changes, settlements };
     const slots = new Slots(this.#setup(), parts);
     const dequeues = new Dequeues(registration, slots, parts).run(stopping).catch(fail);

@@ -1,7 +1,7 @@
 /** Sends the outcomes of a worker: acks with its next dequeue if it is busy, others at once. */
 
 import { hasCode, RequestRejected } from "../errors.js";
-import { bodyOf, type Outcome, RELEASED, unstorable } from "../tasks/outcome.js";
+import { bodyOf, declined, type Outcome, RELEASED, unstorable } from "../tasks/outcome.js";
 import { sleep } from "../time.js";
 import { withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
@@ -31,15 +31,17 @@ export class Settlements {
   readonly #journal: Journal;
   readonly #changes: Changes;
   readonly #closed: AbortSignal;
+  readonly #deployWaitMs: number;
   #waiting: Ack[] = [];
   #waitingLength = 0;
   #isCarrying = false;
 
-  constructor(sender: Sender, journal: Journal, changes: Changes, closed: AbortSignal) {
+  constructor(sender: Sender, journal: Journal, changes: Changes, closed: AbortSignal, deployWaitMs: number) {
     this.#sender = sender;
     this.#journal = journal;
     this.#changes = changes;
     this.#closed = closed;
+    this.#deployWaitMs = deployWaitMs;
   }
 
   /** `key` is the idempotency key, if the watchdog may send the outcome too. */
@@ -108,6 +110,7 @@ export class Settlements {
     if (outcome.action === "release" && outcome.startOver && refusesStartOver(state)) {
       const reason = state.code === "unknown_field" ? "it needs format level 4 on all nodes" : state.message;
       outcome = { action: "nack", error: `the job cannot start over: ${reason}`, dead: false };
+      if (state.code === "forbidden") outcome = declined(outcome, this.#deployWaitMs);
       state = await this.#store(lease, outcome);
     }
     if (isUnacceptable(state) && lease.attempt.dropProgress()) state = await this.#store(lease, outcome);

@@ -274,7 +274,7 @@ impl Worker {
                 let _ = Box::pin(self.retrying(send)).await;
             }
             if let Some(request) = task.take_start_over() {
-                return Box::pin(self.start_over(lease, request)).await;
+                return Box::pin(self.start_over(lease, request, task.decline_ms())).await;
             }
         }
         let mut action = outcome.into();

@@ -1,6 +1,6 @@
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use ferry_api::{
@@ -28,6 +28,7 @@ pub struct RunningTask {
 struct End {
     release: Mutex<ReleaseRequest>,
     start_over: Mutex<Option<StartOver>>,
+    decline_ms: OnceLock<u64>,
     earlier_report: OnceCell<Option<ReportDocument>>,
     is_cancelled: AtomicBool,
     has_running_step: AtomicBool,
@@ -120,6 +121,15 @@ impl RunningTask {
     /// Returns true if the handler is being dropped because its task was cancelled.
     pub fn was_cancelled(&self) -> bool {
         self.end.is_cancelled.load(Ordering::Relaxed)
+    }
+
+    /// Makes the worker decline the task for `limit`, if its API key does not let it start over.
+    pub(crate) fn decline_if_forbidden(&self, limit: Duration) {
+        let _ = self.end.decline_ms.set(bounded_millis(limit));
+    }
+
+    pub(super) fn decline_ms(&self) -> Option<u64> {
+        self.end.decline_ms.get().copied().filter(|ms| *ms > 0)
     }
 
     pub(crate) fn take_start_over(&self) -> Option<StartOver> {

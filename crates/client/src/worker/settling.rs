@@ -137,6 +137,7 @@ impl Worker {
         &self,
         lease: LeaseId,
         request: StartOver,
+        decline_ms: Option<u64>,
     ) -> Option<Settlement> {
         let mut used_key = None;
         let error = loop {
@@ -161,10 +162,11 @@ impl Worker {
             ""
         };
         let dead = matches!(&error, Error::Refused(problem) if rejects_content(problem));
+        let decline_ms = decline_ms.filter(|_| error.has_code(Code::Forbidden));
         let error = Some(format!("the task cannot start over{advice}: {error}"));
         Some(Settlement {
             lease,
-            action: Action::Nack(NackRequest { error, dead, ..NackRequest::default() }),
+            action: Action::Nack(NackRequest { error, dead, decline_ms, ..NackRequest::default() }),
         })
     }
 

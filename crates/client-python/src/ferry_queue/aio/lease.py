@@ -106,6 +106,7 @@ class Lease:
                 return await self.settle(outcome.without_decline())
             detail = error.problem.get("detail", error.code)
             is_dead = error.status in UNACCEPTABLE
+            decline_ms = outcome.decline_ms if error.code == "forbidden" else 0
             if "start_over" in outcome.fields and error.code != "lease_lost":
                 hint = "; it needs format level 4 on all nodes" * (error.code == "unknown_field")
                 reason = f"the job cannot start over: {detail}{hint}"
@@ -116,6 +117,8 @@ class Lease:
                 raise
         self.report = Report()
         outcome = Outcome.failed(reason, dead=is_dead)
+        if decline_ms:
+            outcome.fields["decline_ms"] = decline_ms
         return outcome, await self._send(outcome)
 
     def settlement(self, outcome: Outcome, **fields: Any) -> bytes:

@@ -79,7 +79,7 @@ class AppHandler:
     def succeeded(self, task: dict[str, Any], result: Any) -> Outcome:
         """Returns the outcome for a result."""
         if type(result) is Waiting:
-            return Outcome(result.action, result.fields)
+            return Outcome(result.action, result.fields, decline_ms=self._decline_ms())
         if MEMBERS in task:
             if result is None:
                 return Outcome.failed("a hook has suppressed the exception of the batch")
@@ -105,10 +105,13 @@ class AppHandler:
             return Outcome.failed(describe(error))
         is_retried = outcome.action == "nack" and not outcome.fields["dead"]
         if is_retried and self._deploy_wait and attempt is not None and attempt.is_declined:
-            outcome.fields["decline_ms"] = int(min(self._deploy_wait * 1000, DECLINE_MS_MAX))
+            outcome.fields["decline_ms"] = self._decline_ms()
         elif is_retried and "delay_ms" not in outcome.fields and self._declared(task):
             outcome.fields["dead"] = not self._find(task).is_retried(error)
         return outcome
+
+    def _decline_ms(self) -> int:
+        return int(min((self._deploy_wait or 0) * 1000, DECLINE_MS_MAX))
 
     def _bind(
         self, attempt: Attempt, task: dict[str, Any], declared: TaskFunction[Any, Any]

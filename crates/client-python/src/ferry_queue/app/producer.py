@@ -190,10 +190,11 @@ class Producer:
         """Retries a dead task, or else the dead tasks of its workflow."""
         document = yield from self.document(task_id)
         if step is not None:
-            if document["state"] == "dead":
+            is_retried = document["state"] == "dead" and can_run_again(document)
+            if is_retried:
                 body = {"from": step, "occurrence": occurrence}
                 yield Request.write("POST", "tasks", task_id, "retry", body=body)
-            return bool(document["state"] == "dead")
+            return bool(is_retried)
         dead = [task_id]
         if document["state"] != "dead" and "workflow" in document:
             dead = yield from self._dead_steps(document["workflow"])
@@ -209,8 +210,8 @@ class Producer:
             yield signal_request("tasks", task_id, body, key)
         except RequestRejected as error:
             # Raises JobNotFound. A cluster that is too old also answers with `wrong_state`.
-            state = (yield from self.document(task_id))["state"]
-            if error.code != "wrong_state" or state not in ("succeeded", "cancelled", "expired"):
+            document = yield from self.document(task_id)
+            if error.code != "wrong_state" or can_run_again(document):
                 raise
             return False
         return True
@@ -292,6 +293,13 @@ def deadline_after(timeout: Duration | None) -> float:
     """Returns the end of a timeout that begins now."""
     limit = None if timeout == math.inf else milliseconds(timeout)
     return math.inf if limit is None else time.monotonic() + limit / 1000
+
+
+def can_run_again(task: dict[str, Any]) -> bool:
+    """Returns True for an unfinished task, and for a dead one that can be retried."""
+    if task["state"] == "dead":
+        return not task.get("undo")
+    return task["state"] not in ("succeeded", "cancelled", "expired")
 
 
 def unless_wrong_state(request: Request) -> Operation[bool]:

@@ -33,6 +33,8 @@ class Outcome:
     # The result of `sketch_of` for an exception of a child process.
     sketch: dict[str, Any] | None = None
     parts: Sequence[Outcome] = ()
+    # If the API key forbids a release, the job is declined for this long instead.
+    decline_ms: int = 0
 
     @property
     def is_wait(self) -> bool:
@@ -43,7 +45,8 @@ class Outcome:
     def of_message(cls, sent: dict[str, Any]) -> Outcome:
         """Returns the outcome that a child process has sent."""
         result, parts = sent["result"].encode(), list(map(cls.of_message, sent.get("parts", ())))
-        return cls(sent["action"], sent["fields"], result, None, sent.get("sketch"), parts)
+        sketch, decline_ms = sent.get("sketch"), sent.get("decline_ms", 0)
+        return cls(sent["action"], sent["fields"], result, None, sketch, parts, decline_ms)
 
     @classmethod
     def of_result(cls, result: Any, describe: Describe = format_error) -> Outcome:

@@ -19,7 +19,7 @@ from typing import Any
 from ferry_queue.app import App, Step, TaskFunction
 from ferry_queue.app.context import FAILED
 from ferry_queue.app.handler import AppHandler
-from ferry_queue.app.producer import Producer
+from ferry_queue.app.producer import Producer, can_run_again
 from ferry_queue.app.steps import Plan
 from ferry_queue.errors import JobNotFound, RequestRejected
 from ferry_queue.options import Duration
@@ -290,7 +290,7 @@ class Recorder(Producer):
                     {"status": 422, "code": "idempotency_mismatch", "detail": detail}
                 )
             return True
-        if task["state"] in ("succeeded", "cancelled"):
+        if not can_run_again(task):
             return False
         if key is not None:
             self._captured._signal_keys[key] = task_id
@@ -303,7 +303,7 @@ class Recorder(Producer):
         """Records a signal for the oldest job with a unique key that has not succeeded."""
         for task in self._captured._tasks.values():
             has_key = task["queue"] == queue and task.get("unique", {}).get("key") == unique
-            if has_key and task["state"] not in ("succeeded", "cancelled"):
+            if has_key and can_run_again(task):
                 return self.signal(task["id"], name, value, key)
         return done(False)
 

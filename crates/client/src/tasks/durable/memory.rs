@@ -168,7 +168,10 @@ impl Records {
             return tasks.get(first).is_none_or(matches).then_some(true);
         }
         let found = tasks.values().find(|job| {
-            !matches!(job.state, TaskState::Succeeded | TaskState::Cancelled) && matches(job)
+            let is_undone = job.undo && job.state == TaskState::Dead;
+            !is_undone
+                && !matches!(job.state, TaskState::Succeeded | TaskState::Cancelled)
+                && matches(job)
         });
         let Some(job) = found else { return Some(false) };
         memory.signal_keys.extend(key.map(|it| (it.as_str().into(), job.id)));

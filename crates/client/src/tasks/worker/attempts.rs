@@ -117,7 +117,10 @@ impl Attempts {
                 return task.suspend(None, Wake::default());
             }
             Decision::Wait(timeout, wake) => return task.suspend(timeout, wake),
-            Decision::StartOver => return Outcome::Released,
+            Decision::StartOver => {
+                task.decline_if_forbidden(self.deploy_wait);
+                return Outcome::Released;
+            }
             Decision::Decline if !self.deploy_wait.is_zero() => {
                 return task.decline(text, self.deploy_wait);
             }
