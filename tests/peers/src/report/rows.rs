@@ -23,12 +23,6 @@ pub(super) const ROUND_TRIP_MS: Value = |outcome| outcome.round_trip_ms;
 pub(super) const CPU_MICROSECONDS: Value = |outcome| Some(CPU_SECONDS(outcome)? * 1_000.0);
 const BUSIEST_THREAD_MICROSECONDS: Value =
     |outcome| Some(outcome.findings.leader_threads.first()?.cpu_seconds_per_1000 * 1_000.0);
-/// Needs several worker threads, because consensus has no thread of its own otherwise.
-const SERIAL_THREAD_MICROSECONDS: Value = |outcome| {
-    let mut threads = outcome.findings.leader_threads.iter();
-    let busiest = threads.find(|thread| matches!(&*thread.name, "consensus" | "apply" | "log"))?;
-    Some(busiest.cpu_seconds_per_1000 * 1_000.0)
-};
 const CPU_SECONDS: Value = |outcome| Some(server(outcome)?.cpu_seconds_per_1000);
 const CLIENT_CPU_SECONDS: Value = |outcome| measurement(outcome)?.client_cpu_seconds_per_1000;
 const CONTEXT_SWITCHES: Value = |outcome| Some(server(outcome)?.context_switches_per_task);
@@ -126,7 +120,6 @@ pub(super) const ROWS: &[Row] = &[
     row("leader's busiest thread, us per task, drain C = 64 one at a time", &["drain-64"], BUSIEST_THREAD_MICROSECONDS),
     row("leader's busiest thread, us per task, drain C = 64 through one client", &["client-drain-64"], BUSIEST_THREAD_MICROSECONDS),
     row("leader's busiest thread, us per task, drain C = 16 by 100", &["drain-by-100"], BUSIEST_THREAD_MICROSECONDS),
-    row("leader's busiest serial thread, us per task, enqueue C = 64 with four threads", &["threads-enqueue-64"], SERIAL_THREAD_MICROSECONDS),
     row("client CPU s per 1,000 tasks, enqueue C = 64", &["enqueue-64"], CLIENT_CPU_SECONDS),
     row("context switches per task, enqueue C = 64", &["enqueue-64"], CONTEXT_SWITCHES),
     row("context switches per task, drain C = 64", &["drain-64"], CONTEXT_SWITCHES),
