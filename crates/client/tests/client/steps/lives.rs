@@ -106,7 +106,8 @@ async fn no_other_handler_takes_the_place_of_an_undo() {
         main().on_failure(undo).undo(undo),
         main().on_cancel(undo).undo(undo),
     ] {
-        let error = App::builder("steps", World::default()).task(task).build().unwrap_err();
+        let built = App::builder("steps", World::default()).task(task).build();
+        let error = built.expect_err("two handlers are refused");
         assert!(error.to_string().contains("`undo` replaces"), "{error}");
     }
 }
