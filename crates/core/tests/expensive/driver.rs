@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use ferry_core::command::TableLimits;
-use ferry_core::{Command, Entry, FORMAT_LEVELS, Machine, Proposal, Rejection, Reply};
+use ferry_core::{Change, Command, Entry, FORMAT_LEVELS, Machine, Proposal, Rejection, Reply};
 use ferry_types::LogIndex;
 use ferry_types::limits::{
     BODY_BYTES_MAX, ENTRY_BYTES_MAX, ENTRY_COMMANDS_MAX, EVENTS_MAX, FINISHED_TASKS_MAX,
@@ -34,7 +34,7 @@ pub(crate) struct Driver<'a> {
     now_ms: u64,
     index: u64,
     keys: u64,
-    /// The sum of all entries.
+    /// The sum of all entries, without their [`left_over_bytes`].
     pub(crate) cost: Cost,
     records: &'a mut Records,
 }
@@ -161,10 +161,18 @@ impl<'a> Driver<'a> {
         let cost = Cost::new(applied.steps, bytes, allocations);
         let budget = Cost::budget(items.iter().map(|item| item.allowance));
         assert!(cost.is_within(budget), "{name} costs {cost:?}, more than {budget:?}");
-        self.cost = self.cost + cost;
+        self.cost = self.cost + Cost { bytes: bytes - left_over_bytes(&applied.changes), ..cost };
         self.records.add(&Record { name, cost, time }, items.is_empty());
         applied.outcomes.into_iter().map(|outcome| outcome.result).collect()
     }
+}
+
+/// Returns the size of the rows for locks that a later entry offers. A small state needs none, so
+/// they would look like faster than linear growth. Their steps still count.
+fn left_over_bytes(changes: &[Change]) -> u64 {
+    let is_lock =
+        |it: &&Change| matches!(it, Change::PutReleasedLock(_) | Change::DeleteReleasedLock(_));
+    (changes.iter().filter(is_lock).count() * size_of::<Change>()) as u64
 }
 
 #[expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "the time is only printed")]

@@ -35,8 +35,7 @@ fn seeds() -> Range<u64> {
 
 /// Runs a test on a tenth of a state and on all of it, and compares the costs.
 fn check(name: &str, shape: Shape, records: &mut Records, test: impl Fn(&Shape, &mut Driver<'_>)) {
-    let tenth = Shape { tasks: shape.tasks / 10, batch: shape.batch / 10, ..shape };
-    let [small, large] = [tenth, shape].map(|shape| {
+    let [small, large] = [shape.tenth(), shape].map(|shape| {
         let mut driver = Driver::new(format!("{name}, {} tasks", shape.tasks), records);
         shape.build(&mut driver);
         driver.phase = "sequence".into();

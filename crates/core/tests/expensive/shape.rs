@@ -116,6 +116,12 @@ impl Shape {
         Self { tasks: (ITEMS_MAX / items).max(2 * TASKS_PER_REQUEST_MAX) / 10 * 10, ..shape }
     }
 
+    /// The first tasks of a fan-out all stay, so that a tenth of the dependencies remains.
+    pub(crate) fn tenth(self) -> Self {
+        let first = if let Relation::FanOut(first) = self.relation { first } else { 0 };
+        Self { tasks: first + (self.tasks - first) / 10, batch: self.batch / 10, ..self }
+    }
+
     pub(crate) fn queue_of(&self, id: u64) -> String {
         format!("q{}", (id as usize - 1) % self.queue_count())
     }
