@@ -167,6 +167,8 @@ class RefusedError(OSError):
 
 def measure(node: Node, shape: str, tasks: int) -> float | None:
     """Prints a row of the table. Returns the dequeue rate if the tasks are waiting jobs."""
+    # The reserve for the later life of 50 million jobs would not fit into most machines.
+    node.command.append("--memory-reserved-percent=0")
     with node.running():
         time.sleep(IDLE_SECONDS)
         empty = node.memory_bytes("RssAnon")
