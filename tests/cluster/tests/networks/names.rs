@@ -104,3 +104,13 @@ async fn nodes_follow_a_name_to_its_new_address() {
     answer(&cluster, "127.0.0.1");
     cluster.wait_all_ready().await;
 }
+
+/// The name server of Docker passes on the name of a container that has not started yet, and on a
+/// machine without a network, no answer comes back.
+#[tokio::test]
+async fn nodes_find_each_other_although_their_first_lookups_get_no_answer() {
+    let mut cluster = prepare();
+    answer(&cluster, "lose");
+    cluster.ids().into_iter().for_each(|id| start(&mut cluster, id));
+    cluster.wait_all_ready().await;
+}

@@ -1,5 +1,6 @@
 // Replaces the name server. Every name resolves to the IP address in the file in RESOLVER_FILE. If
-// the file contains "fail", lookups fail. While it contains "hang", they do not return.
+// the file contains "fail", lookups fail. While it contains "hang", they do not return. With "lose",
+// the first three lookups of the process never return, and the others find 127.0.0.1.
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -23,5 +24,10 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
         usleep(20000);
     }
     if (strcmp(answer, "fail") == 0) return EAI_AGAIN;
+    if (strcmp(answer, "lose") == 0) {
+        static _Atomic int lookups;
+        if (lookups++ < 3) while (1) pause();
+        strcpy(answer, "127.0.0.1");
+    }
     return real(answer, service, hints, found);
 }

@@ -2,15 +2,21 @@
 //!
 //! The name server may fail together with the leader, and one that does not answer takes seconds. A
 //! connection therefore uses the last addresses at once, and the name is looked up in the
-//! background.
+//! background. A lookup cannot be cancelled, so one that is late gets another beside it.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use tokio::net::TcpStream;
 use tokio::sync::watch;
+
+/// Time after which a lookup is late. The system itself can wait for 20 seconds or more.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// Maximum number of running lookups of one name. Each has a thread.
+const LOOKUPS_MAX: usize = 32;
 
 /// The names by `host:port`. Like the name server, they belong to the whole process.
 static NAMES: Mutex<BTreeMap<String, Name>> = Mutex::new(BTreeMap::new());
@@ -22,7 +28,8 @@ type Addresses = Option<Result<Vec<SocketAddr>, String>>;
 #[derive(Default)]
 struct Name {
     addresses: watch::Sender<Addresses>,
-    is_being_looked_up: bool,
+    /// The start times of the running lookups, oldest first.
+    lookups: Vec<Instant>,
     /// True if the last lookup has failed, which is logged only once.
     has_failed: bool,
 }
@@ -56,34 +63,37 @@ pub(in crate::peer) fn prepare(address: &str) {
     }
 }
 
-/// Starts a lookup, unless one is running.
+/// Starts a lookup, unless one is running that is not late.
 fn look_up(address: &str) -> watch::Receiver<Addresses> {
     let mut names = names();
     let name = names.entry(address.to_owned()).or_default();
-    if !name.is_being_looked_up {
-        name.is_being_looked_up = true;
+    let are_all_late = name.lookups.last().is_none_or(|start| start.elapsed() >= PATIENCE);
+    if are_all_late && name.lookups.len() < LOOKUPS_MAX {
+        let start = Instant::now();
+        name.lookups.push(start);
         name.addresses.send_if_modified(|known| known.take_if(|known| known.is_err()).is_some());
         let owned = address.to_owned();
         // A runtime would wait for its blocking threads when the node stops.
         let thread = thread::Builder::new().name("lookup".into()).spawn(move || {
             let found = owned.to_socket_addrs().map(Iterator::collect);
-            self::names().entry(owned.clone()).or_default().record(&owned, found);
+            self::names().entry(owned.clone()).or_default().record(&owned, start, found);
         });
         if let Err(error) = thread {
-            name.record(address, Err(error));
+            name.record(address, start, Err(error));
         }
     }
     name.addresses.subscribe()
 }
 
 impl Name {
-    fn record(&mut self, address: &str, found: io::Result<Vec<SocketAddr>>) {
+    fn record(&mut self, address: &str, start: Instant, found: io::Result<Vec<SocketAddr>>) {
         if let Err(error) = &found
             && !self.has_failed
         {
             tracing::warn!(address, %error, "cannot resolve the name of another node");
         }
-        (self.is_being_looked_up, self.has_failed) = (false, found.is_err());
+        self.lookups.retain(|running| *running != start);
+        self.has_failed = found.is_err();
         let found = found.map_err(|error| error.to_string());
         self.addresses.send_if_modified(|known| {
             let is_news = known.as_ref().is_none_or(|known| found.is_ok() && *known != found);
