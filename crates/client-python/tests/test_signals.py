@@ -49,13 +49,15 @@ def blocked_worker(cluster: Cluster, name: str, grace: float) -> Iterator[Any]:
 
 
 CONSUMER = """
-import signal, sys
+import signal, sys, time
 from ferry_queue import DistributedQueue
 name, servers = sys.argv[1:]
 signal.signal(signal.SIGTERM, lambda *_: sys.exit())
 with DistributedQueue(name, servers=servers, lease=600.0).task():
     print("begun", flush=True)
-    signal.pause()
+    # One long call would miss a signal that arrives just before it.
+    while True:
+        time.sleep(0.05)
 """
 
 
@@ -133,5 +135,8 @@ def test_exit_in_a_signal_handler_releases_the_item(cluster: Cluster, name: str)
         assert consumer.stdout is not None
         assert consumer.stdout.readline() == "begun\n"
         consumer.send_signal(signal.SIGTERM)
-        assert consumer.wait(30) == 0
+        try:
+            assert consumer.wait(30) == 0
+        finally:
+            consumer.kill()
     assert attempts(cluster, name) == [("ready", 0)]
