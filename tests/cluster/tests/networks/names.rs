@@ -105,7 +105,7 @@ async fn nodes_follow_a_name_to_its_new_address() {
     cluster.wait_all_ready().await;
 }
 
-/// The name server of Docker passes on the name of a container that has not started yet, and on a
+/// The name server of Podman passes on the name of a container that has not started yet, and on a
 /// machine without a network, no answer comes back.
 #[tokio::test]
 async fn nodes_find_each_other_although_their_first_lookups_get_no_answer() {
