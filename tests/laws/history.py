@@ -88,6 +88,9 @@ class History:
             self.leases |= {task["lease"]["id"]: task for task in answer.body.get("tasks", [])}
         for law in self.laws:
             law.answered(request, answer)
+        if request.route == "DELETE /v1/queues/{queue}":
+            # Its tasks are hidden at once, but only the next entry removes them and reports that.
+            self.subject.send("POST", "/v1/queues/probe/resume")
         if request.method != "GET" and answer.status < 300:
             self.look(request)
         return answer
