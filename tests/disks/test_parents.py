@@ -141,20 +141,28 @@ def test_children_borrow_a_bounded_amount_whatever_becomes_of_them(fate):
 
 
 def test_parents_that_wait_for_room_outlast_a_restart_and_wake_when_it_returns():
+    def count(state):
+        return nodes.get("/v1/queues/q")["counts"][state]
+
+    def all_wait():
+        """Room is lent in parts, so parents can be woken and accepted after a refusal."""
+        for task in nodes.must(1, "POST", "queues/q/dequeue", dequeue)["tasks"]:
+            lease = f"/v1/leases/{task['lease']['id']}"
+            release = WAIT_FOR_ROOM if post(f"{lease}/children", children) == 507 else {}
+            assert post(f"{lease}/release", json.dumps(release)) == 200
+        reason = nodes.get("/v1/tasks/t300").get("waits_for", {}).get("message", "")
+        return count("scheduled") == 300 and "free memory" in reason
+
+    dequeue = {"max": 300, "lease_ms": 600_000}
+    # Small calls use up the room. A rest for 250 children would wake the parents.
+    children = json.dumps({"name": "c", "queue": "parts", "tasks": [{"payload": 1}] * 200})
     with Nodes(1, **SMALL) as nodes, nodes.connect(1) as post:
         nodes.must(1, "POST", "queues/q/tasks", {"tasks": [{"payload": 0}] * 300})
-        leases = nodes.must(1, "POST", "queues/q/dequeue", {"max": 300, "lease_ms": 600_000})
-        children = json.dumps({"name": "c", "queue": "parts", "tasks": [{"payload": 1}] * 1000})
-        refused = 0
-        for lease in (it["lease"]["id"] for it in leases["tasks"]):
-            if post(f"/v1/leases/{lease}/children", children) == 507:
-                refused += 1
-                assert post(f"/v1/leases/{lease}/release", json.dumps(WAIT_FOR_ROOM)) == 200
-        assert "free memory" in nodes.get("/v1/tasks/t300")["waits_for"]["message"]
+        wait_until(all_wait, "all wait for room")
         nodes.kill(1)
         nodes.start(1)
         nodes.must(1, "DELETE", "queues/parts?force=true")
-        wait_until(lambda: nodes.get("/v1/queues/q")["counts"]["ready"] == refused, "all wake")
+        wait_until(lambda: count("ready") == 300, "all wake")
 
 
 @pytest.mark.parametrize("other", ["setting", "successors"])
