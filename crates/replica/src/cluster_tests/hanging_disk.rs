@@ -81,3 +81,29 @@ async fn a_leader_that_cannot_apply_hands_over() {
     let _outcome = proposed.await.expect("the proposal ends");
     cluster.stop().await;
 }
+
+/// Nodes that share a disk stall together, while the fsyncs of their logs can stay fast.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_does_not_hand_over_to_a_node_that_cannot_apply() {
+    let cluster = start().await;
+    let (leader, limit) = (cluster.leader().await, Duration::from_millis(300));
+    let followers =
+        || cluster.nodes.values().map(|it| &it.0).filter(|it| it.node() != leader.node());
+    let mut readers = Vec::new();
+    for reader in followers().cloned() {
+        reader.linearize(TIMEOUT).await.expect("it has applied all entries");
+        let ((resume, paused), (begin, has_begun)) =
+            (channel::<()>(), tokio::sync::oneshot::channel());
+        let read = move || reader.view(|_, _| begin.send(()).map(|()| paused.recv()));
+        readers.push((resume, tokio::task::spawn_blocking(read)));
+        has_begun.await.expect("the reader runs");
+    }
+    leader.propose(enqueue("1"), TIMEOUT).await.expect("the task is enqueued");
+    while followers().any(|it| it.inner.applier.activity().reader_wait() < limit) {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    leader.hand_over_if_faster(limit).await;
+    assert!(leader.inner.reads.leader.is_this_node());
+    drop(readers);
+    cluster.stop().await;
+}

@@ -268,7 +268,7 @@ async fn a_task_is_enqueued_leased_and_acked() {
     let leased = leader.propose(dequeue(), TIMEOUT).await.expect("the tasks are leased");
     assert_eq!(leased.leased[0].payload, "\"hello\"");
     let lease = leases(&leased)[0];
-    let action = Some(Action::Ack(Ack { result: Bytes::from_static(b"1"), late: false }));
+    let action = Some(Action::Ack(Ack { result: Bytes::from_static(b"1"), ..Ack::default() }));
     let item = Settlement { task: lease.task, token: lease.token, action, report: None };
     let settle = Command::Settle(Settle { items: vec![item] });
     let settled = Proposal { command: Some(settle), idempotency: None, audit: None };

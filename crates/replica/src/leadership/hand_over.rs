@@ -82,8 +82,8 @@ impl Replica {
         self.hand_over_if_faster(Duration::MAX).await;
     }
 
-    /// Like [`hand_over`](Self::hand_over), but only to a voter whose fsyncs take less than `limit`.
-    pub(super) async fn hand_over_if_faster(&self, limit: Duration) {
+    /// Like [`hand_over`](Self::hand_over), but only to a voter whose writes take less than `limit`.
+    pub(crate) async fn hand_over_if_faster(&self, limit: Duration) {
         if !self.inner.reads.leader.is_this_node() {
             return;
         }

@@ -48,7 +48,7 @@ pub struct NodeStatus {
     pub clock_ahead_ms: Option<i64>,
     /// Not set for this node.
     pub(crate) space: Space,
-    /// Time that its fsyncs take at present. Not set for this node.
+    /// Time that its writes take at present. Not set for this node.
     pub(crate) fsync: Duration,
 }
 

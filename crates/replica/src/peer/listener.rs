@@ -54,6 +54,7 @@ pub(crate) struct PeerService {
     pub(crate) reads: LeaderReads,
     pub(crate) state: State,
     pub(crate) log: Log,
+    pub(crate) activity: crate::apply::activity::Activity,
     pub(crate) monitor: Arc<Monitor>,
     pub(crate) freshness: Arc<Freshness>,
     pub(crate) clock: SharedClock,

@@ -112,8 +112,9 @@ fn status(service: &PeerService) -> StatusReply {
     let members = server.membership_config;
     let (rejected, has_reached_rejected) = service.progress.borrow().rejected;
     let (room, raft) = (&service.snapshot_room, &service.raft);
-    let (space, fsync) =
-        (*service.space.borrow(), service.log.last_fsync().max(service.log.disk_wait()));
+    let (space, log, state) = (*service.space.borrow(), &service.log, &service.activity);
+    let fsync =
+        log.last_fsync().max(log.disk_wait()).max(state.disk_wait()).max(state.reader_wait());
     let counted = if room.excuses_shortage(raft) { crate::Space::default() } else { space };
     let (is_campaigning, has_lost_leader) = {
         let detector = service.monitor.detector();

@@ -44,6 +44,7 @@ pub(super) fn spawn_leadership_loops(
         digest,
         space: inner.space.subscribe(),
         log: inner.log.clone(),
+        activity: inner.applier.activity().clone(),
         snapshot_room: inner.snapshot_room.clone(),
         intake: Intake::default(),
         stop: stop.clone(),

@@ -295,7 +295,7 @@ pub(crate) struct StatusReply {
     /// True if the node has refused the snapshot that it needs, for lack of disk space.
     #[prost(bool, tag = "22")]
     pub(crate) lacks_room_for_snapshot: bool,
-    /// Duration of the last fsync, or of the current one if that is longer, in milliseconds.
+    /// Duration of the last fsync in milliseconds, or of a longer wait of the log or the state.
     #[prost(uint64, tag = "23")]
     pub(crate) fsync_ms: u64,
     /// The free space of the disk and its minimum, even if that is reached.
