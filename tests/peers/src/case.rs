@@ -3,6 +3,7 @@ use std::time::Duration;
 use ferry_bench::Scenario::{Backlog, Batch, Drain, Enqueue, Failover, Mixed};
 use ferry_bench::{Options, Plan, Scenario, Shape};
 
+use crate::connection::Sharing;
 use crate::system::System;
 
 /// A scenario with its parameters, and the cluster that it needs.
@@ -36,10 +37,11 @@ pub(crate) struct Case {
 /// The way in which producers and workers use a system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
+    /// Each has its own connection.
     Default,
     /// Workers wait until their acks are confirmed. Ferry always does this, and RabbitMQ cannot.
     AwaitedAcks,
-    /// All producers and workers share one client. They always do this with RabbitMQ and NATS.
+    /// All producers and workers share one client: a connection, or for Ferry the Rust client.
     SharedClient,
     /// The connections go to all nodes in turn.
     Spread,
@@ -83,6 +85,8 @@ pub(crate) const COMMON: &[Case] = &[
     case("enqueue-64", Enqueue, 64, 1),
     case("enqueue-256", Enqueue, 256, 1),
     case("batch", Batch, 16, 100),
+    case("batch-500", Batch, 16, 500),
+    case("client-batch-500", Batch, 16, 500).shared(),
     case("drain-64", Drain, 64, 1),
     case("drain-by-100", Drain, 16, 100),
     Case { mode: Mode::AwaitedAcks, ..case("drain-by-100-awaited", Drain, 16, 100) },
@@ -91,6 +95,7 @@ pub(crate) const COMMON: &[Case] = &[
     Case { rate: 5_000.0, ..case("mixed-5000", Mixed, 16, 1) },
     case("client-drain-64", Drain, 64, 1).shared(),
     case("client-enqueue-64", Enqueue, 64, 1).shared(),
+    case("client-enqueue-256", Enqueue, 256, 1).shared(),
     case("after-drain", Mixed, 16, 1).long(1_000_000, 20),
     case("16k-enqueue-64", Enqueue, 64, 1).large(),
     case("16k-batch", Batch, 4, 100).large(),
@@ -132,6 +137,8 @@ pub(crate) const FERRY_ONLY: &[Case] = &[
     case("20ms-batch-64", Batch, 64, 100).delayed(20),
 ];
 
+/// Unconfirmed messages of a producer that fills a queue. JetStream rejects many more.
+const FILL_IN_FLIGHT: usize = 500;
 const WARMUP: Duration = Duration::from_secs(1);
 /// Time without background work after which the filling of a long queue counts as finished.
 const IDLE_AFTER_FILLING: Duration = Duration::from_secs(2);
@@ -162,6 +169,12 @@ impl Case {
 
     const fn long(self, backlog: u64, seconds: u64) -> Self {
         Self { backlog, window: Some(Duration::from_secs(seconds)), ..self }
+    }
+
+    /// Returns the connections and the messages in flight that match those of Ferry's clients.
+    pub(crate) fn sharing(&self) -> Sharing {
+        let in_flight = if self.scenario == Batch { self.batch } else { FILL_IN_FLIGHT };
+        Sharing { is_shared: self.mode == Mode::SharedClient, in_flight }
     }
 
     pub(crate) fn plan(&self, system: System, size: Size) -> (Plan, Options) {

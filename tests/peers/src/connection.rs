@@ -168,11 +168,21 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Connections to the nodes of a cluster, one per node, which new clients share.
+/// The load that the clients of a case may put on a system. It is the same for Ferry.
+#[derive(Clone, Copy)]
+pub(crate) struct Sharing {
+    /// False if each client has its own connection.
+    pub(crate) is_shared: bool,
+    /// Number of messages that a producer of batches may leave unconfirmed.
+    pub(crate) in_flight: usize,
+}
+
+/// Connections to the nodes of a cluster. New clients can share the last one to a node.
 pub(crate) struct Pool<M> {
     pub(crate) addresses: Vec<SocketAddr>,
     /// Number of clients after which a connection is replaced by a new one.
     clients_max: u64,
+    sharing: Mutex<Sharing>,
     avoided: Mutex<Option<SocketAddr>>,
     connections: tokio::sync::Mutex<HashMap<SocketAddr, Arc<Connection<M>>>>,
 }
@@ -182,9 +192,14 @@ impl<M: Send + 'static> Pool<M> {
         Self {
             addresses,
             clients_max,
+            sharing: Mutex::new(Sharing { is_shared: true, in_flight: 1 }),
             avoided: Mutex::default(),
             connections: tokio::sync::Mutex::default(),
         }
+    }
+
+    pub(crate) fn sharing(&self) -> MutexGuard<'_, Sharing> {
+        lock(&self.sharing)
     }
 
     /// Makes all clients leave a node at once. Real clients would first have to notice its silence.
@@ -215,7 +230,8 @@ impl<M: Send + 'static> Pool<M> {
             }
             let existing = connections.get(address).filter(|connection| {
                 let clients = connection.next_inbox.load(Ordering::Relaxed);
-                lock(&connection.inboxes).is_ok() && clients <= self.clients_max
+                let is_open = lock(&connection.inboxes).is_ok();
+                is_open && clients <= self.clients_max && self.sharing().is_shared
             });
             if let Some(connection) = existing {
                 return Ok(connection.clone());

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use ferry_bench::{Bench, Outcome, RequestError, SharedClient, Target, Usage};
 
 use crate::case::{Case, Mode};
+use crate::connection::Sharing;
 use crate::ferry::{FerryCluster, Probe};
 use crate::nats::Nats;
 use crate::rabbitmq::RabbitMq;
@@ -67,9 +68,9 @@ impl<'a> Runner<'a> {
                 let ferry = cluster.target.clone();
                 if first.mode == Mode::SharedClient {
                     let client = SharedClient::new(ferry, Default::default()).await?;
-                    self.run_cases(session, Arc::new(client)).await;
+                    self.run_cases(session, Arc::new(client), |_, _| {}).await;
                 } else {
-                    self.run_cases(session, ferry).await;
+                    self.run_cases(session, ferry, |_, _| {}).await;
                 }
             }
             System::Floor => {
@@ -81,21 +82,27 @@ impl<'a> Runner<'a> {
             }
             System::Rabbitmq => {
                 let cluster = RabbitMq::start(&arguments.rabbitmq, folder, port, first.nodes);
-                self.run_cases(session, Arc::new(cluster.await?)).await;
+                self.run_cases(session, Arc::new(cluster.await?), RabbitMq::set_sharing).await;
             }
             System::Nats | System::NatsDefault => {
                 let syncs_always = session.system == System::Nats;
                 let nats = Nats::start(&arguments.nats, folder, port, first.nodes, syncs_always);
                 let nats = nats.await?.awaiting_acks(first.mode == Mode::AwaitedAcks);
-                self.run_cases(session, Arc::new(nats)).await;
+                self.run_cases(session, Arc::new(nats), Nats::set_sharing).await;
             }
         }
         Ok(())
     }
 
-    async fn run_cases(&mut self, session: &Session, target: Arc<impl Target>) {
+    async fn run_cases<T: Target>(
+        &mut self,
+        session: &Session,
+        target: Arc<T>,
+        set_sharing: fn(&T, Sharing),
+    ) {
         let bench = Bench::new(target.clone());
         for case in &session.cases {
+            set_sharing(&target, case.sharing());
             let run = async {
                 // The queues of the last case of a session disappear with the cluster.
                 bench.delete_queues().await?;

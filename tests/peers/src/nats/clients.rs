@@ -12,8 +12,6 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for publishing with an id. Short, because a message to a dead leader is never
 /// answered, and sending it again is safe.
 const PUBLISH_WITH_ID_TIMEOUT: Duration = Duration::from_millis(250);
-/// Maximum number of unconfirmed messages. JetStream rejects messages if there are too many.
-const UNCONFIRMED_MAX: usize = 500;
 /// Number of messages that are sent at once.
 const PUBLISH_BATCH: usize = 100;
 /// Time that a worker waits for further tasks once it has one.
@@ -23,11 +21,12 @@ const NEXT_TASK_WAIT: Duration = Duration::from_millis(2);
 pub(crate) struct NatsProducer {
     session: Session,
     queue: String,
+    in_flight: usize,
 }
 
 impl NatsProducer {
-    pub(super) fn new(session: Session, queue: &str) -> Self {
-        Self { session, queue: queue.to_owned() }
+    pub(super) fn new(session: Session, queue: &str, in_flight: usize) -> Self {
+        Self { session, queue: queue.to_owned(), in_flight }
     }
 
     async fn response(&mut self) -> Result<Message, RequestError> {
@@ -48,9 +47,9 @@ impl Producer for NatsProducer {
     }
 
     async fn enqueue_all(&mut self, source: &TaskSource) -> Result<(), RequestError> {
-        let unconfirmed_max = messages_in_flight_max(source).clamp(PUBLISH_BATCH, UNCONFIRMED_MAX);
+        let unconfirmed_max = messages_in_flight_max(source).clamp(PUBLISH_BATCH, self.in_flight);
         // Send times of the unconfirmed messages. A stream confirms them in order.
-        let mut unconfirmed = VecDeque::with_capacity(UNCONFIRMED_MAX);
+        let mut unconfirmed = VecDeque::with_capacity(unconfirmed_max);
         loop {
             while unconfirmed.len() + PUBLISH_BATCH <= unconfirmed_max {
                 let tasks = source.take(PUBLISH_BATCH);

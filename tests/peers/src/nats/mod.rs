@@ -14,7 +14,7 @@ use ferry_bench::{RequestError, Target};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
-use crate::connection::Pool;
+use crate::connection::{Pool, Sharing};
 use crate::nodes::{Nodes, retry};
 use clients::{NatsProducer, NatsWorker};
 use protocol::Message;
@@ -73,6 +73,10 @@ impl Nats {
         })
         .await?;
         Ok(Self { cluster, awaits_acks: false })
+    }
+
+    pub(crate) fn set_sharing(&self, sharing: Sharing) {
+        *self.cluster.pool.sharing() = sharing;
     }
 
     /// Chooses if workers wait until their acks are confirmed.
@@ -194,13 +198,14 @@ impl Target for Nats {
 
     async fn producer(&self, queue: &str) -> Result<NatsProducer, RequestError> {
         let leader = self.cluster.leaders.lock().await.get(queue).copied().unwrap_or(0);
-        Ok(NatsProducer::new(self.cluster.session(leader).await?, queue))
+        let session = self.cluster.session(leader).await?;
+        Ok(NatsProducer::new(session, queue, self.cluster.pool.sharing().in_flight))
     }
 
     async fn worker(&self, queue: &str, max: usize) -> Result<NatsWorker, RequestError> {
         let leader = self.cluster.consumer_leader(queue).await?;
         let tasks = self.cluster.session(leader).await?;
-        let acks = if self.awaits_acks { Some(self.cluster.session(leader).await?) } else { None };
+        let acks = self.awaits_acks.then(|| tasks.on_same_connection()).transpose()?;
         let pull = format!("$JS.API.CONSUMER.MSG.NEXT.{queue}.{CONSUMER}");
         Ok(NatsWorker::new(tasks, acks, pull, max))
     }

@@ -40,7 +40,7 @@ pub(super) async fn connect(address: SocketAddr) -> Result<Arc<Connection<Messag
     Ok(Connection::new(stream, unread, NatsDecoder))
 }
 
-/// A client on a shared connection, with its own subscription for tasks and responses.
+/// A client on a connection, with its own subscription for tasks and responses.
 pub(super) struct Session {
     inbox: Inbox<Message>,
     /// Prefix of the reply subjects, which end with the number of a request.
@@ -52,6 +52,10 @@ pub(super) struct Session {
 }
 
 impl Session {
+    pub(super) fn on_same_connection(&self) -> Result<Self, RequestError> {
+        Self::new(&self.inbox.connection)
+    }
+
     pub(super) fn new(connection: &Arc<Connection<Message>>) -> Result<Self, RequestError> {
         let inbox = connection.inbox()?;
         // The memory address distinguishes the inboxes of different connections.

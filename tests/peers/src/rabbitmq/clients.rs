@@ -13,8 +13,6 @@ use crate::connection::messages_in_flight_max;
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time after which a message with an id is sent again, so that no gap is the wait of a producer.
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
-/// Maximum number of unconfirmed messages.
-const UNCONFIRMED_MAX: usize = 1_000;
 /// Number of messages that are sent at once.
 const PUBLISH_BATCH: usize = 100;
 /// Time that a worker waits for further tasks once it has one.
@@ -26,11 +24,12 @@ pub(crate) struct RabbitProducer {
     queue: String,
     /// Delivery tag of the last published message.
     tag: u64,
+    in_flight: usize,
 }
 
 impl RabbitProducer {
-    pub(super) fn new(channel: Channel, queue: &str) -> Self {
-        Self { channel, queue: queue.to_owned(), tag: 0 }
+    pub(super) fn new(channel: Channel, queue: &str, in_flight: usize) -> Self {
+        Self { channel, queue: queue.to_owned(), tag: 0, in_flight }
     }
 
     async fn publish(&mut self, id: Option<&str>, payload: &[u8]) -> Result<(), RequestError> {
@@ -78,7 +77,7 @@ impl Producer for RabbitProducer {
     }
 
     async fn enqueue_all(&mut self, source: &TaskSource) -> Result<(), RequestError> {
-        let unconfirmed_max = messages_in_flight_max(source).clamp(PUBLISH_BATCH, UNCONFIRMED_MAX);
+        let unconfirmed_max = messages_in_flight_max(source).clamp(PUBLISH_BATCH, self.in_flight);
         // Send times of the unconfirmed messages by tag. Confirms may arrive in any order.
         let mut unconfirmed = BTreeMap::new();
         loop {

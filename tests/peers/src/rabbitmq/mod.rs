@@ -14,7 +14,7 @@ use ferry_bench::{RequestError, Target};
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 
-use crate::connection::Pool;
+use crate::connection::{Pool, Sharing};
 use crate::nodes::{Nodes, retry};
 use channel::{Channel, connect};
 use clients::{RabbitProducer, RabbitWorker};
@@ -68,6 +68,10 @@ impl RabbitMq {
         }
         cluster.wait_until_all_online().await?;
         Ok(cluster)
+    }
+
+    pub(crate) fn set_sharing(&self, sharing: Sharing) {
+        *self.pool.sharing() = sharing;
     }
 
     async fn wait_until_ready(&self, node: usize) -> Result<(), RequestError> {
@@ -127,7 +131,7 @@ impl Target for RabbitMq {
     async fn producer(&self, queue: &str) -> Result<RabbitProducer, RequestError> {
         let mut channel = self.channel(self.leader(queue).await).await?;
         channel.call(CONFIRM_SELECT, &Arguments::default().byte(0)).await?;
-        Ok(RabbitProducer::new(channel, queue))
+        Ok(RabbitProducer::new(channel, queue, self.pool.sharing().in_flight))
     }
 
     async fn worker(&self, queue: &str, max: usize) -> Result<RabbitWorker, RequestError> {

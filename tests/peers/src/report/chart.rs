@@ -9,7 +9,7 @@ use crate::system::System;
 /// The title and the case of each panel.
 const PANELS: [(&str, &str); 6] = [
     ("1 producer", "enqueue-1"),
-    ("64 producers (Ferry: one connection each)", "enqueue-64"),
+    ("64 producers with a connection each", "enqueue-64"),
     ("64 producers that share a client", "client-enqueue-64"),
     ("64 workers that share a client", "client-drain-64"),
     ("16 producers that send batches", "batch"),

@@ -48,11 +48,10 @@ pub(crate) fn conditions(arguments: &Arguments) -> String {
         lines.push(format!("**Fixed durations and numbers of tasks are reduced to {percent} %.**"));
     }
     lines.push(
-        "Client: one thread of `ferry-bench-peers` for all systems, connected to the leader. Ferry: \
-         HTTP/1.1, one connection per producer or worker, or the Rust client in the rows \
-         \"through one client\". RabbitMQ: AMQP 0-9-1, one channel each on a \
-         shared connection. NATS: a shared connection; a single message acks a task and requests the \
-         next one."
+        "Client: one thread of `ferry-bench-peers` for all systems, connected to the leader. Each \
+         producer or worker has its own connection. In the rows \"through one client\", they share \
+         one connection, or Ferry's Rust client. With NATS, a single message acks a task and \
+         requests the next one."
             .to_owned(),
     );
     lines.iter().map(|line| format!("- {line}\n")).collect()

@@ -6,11 +6,12 @@ use std::path::Path;
 
 use ferry_bench::RequestError;
 
-const MAIN_ROWS: [&str; 8] = [
+const MAIN_ROWS: [&str; 9] = [
     "enqueue C = 1, p50 ms",
     "enqueue C = 64, tasks/s",
     "enqueue C = 256, tasks/s",
     "enqueue C = 64 through one client, tasks/s",
+    "enqueue C = 256 through one client, tasks/s",
     "drain C = 16 by 100, tasks/s",
     "mixed at 1,000 tasks/s, p99 ms",
     "leader killed: longest gap, ms",
