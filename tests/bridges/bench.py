@@ -104,7 +104,7 @@ def push(queue, url, options):
     for concurrency in options.concurrency:
         variants = {"push": (None, [])}
         if concurrency == 10:
-            variants["push --prefetch 100"] = None, ["--prefetch=100"]
+            variants["push --prefetch 0"] = None, ["--prefetch=0"]
         if baseline := os.environ["FERRY_BENCH_BASELINE"]:
             variants["the baseline's push"] = baseline, []
         references, runs = [], {name: [] for name in variants}

@@ -27,6 +27,7 @@ FREQUENCIES = {
     **dict.fromkeys(["output", "output_offset", "report"], (0.1, 0.8)),
     **dict.fromkeys(["outcomes", "records", "signals", "value", "wake"], (0.4, 0.8)),
     **dict.fromkeys(["ahead", "free_unique_keys", "running_ms", "start_over"], (0.1, 0.6)),
+    "waiting": (0.1, 0.4),
     **dict.fromkeys(["keep_results", "on_dependency_failure", "wait_for_retry"], (0.5,)),
 }
 CHOICES = {
@@ -61,7 +62,7 @@ CHOICES = {
     "per_second": [1 / 1800, 1_000_000],
     # A running move would change tasks during other requests. The model test has rates.
     "move.per_second": [0],
-    "multiplier yield_after": [1, 3],
+    "multiplier waiting yield_after": [1, 3],
     "?if_annotation": ["team=x", "team="],
     "?old_delay_ms ?new_delay_ms": DURATIONS,
     "jitter": [0, 0.01],

@@ -131,9 +131,7 @@ const obey = ferry.task({
   retry: env.ONCE && { attempts: 1 },
 });
 const undo = ferry.task({ name: "undo", run: onFailure });
-if (env.SIDE_SLOTS) ferry.task({ name: "side", queue: side, run });
-const sideOptions = { unique_ends: { uniqueEnds: "start" }, max_lost_leases: { maxLostLeases: 1 } };
-if (env.SIDE_SHARED) ferry.task({ name: "side", queue: side, run, ...sideOptions[env.SIDE_SHARED] });
+if (env.SIDE_SLOTS || env.SIDE_SHARED) ferry.task({ name: "side", queue: side, run });
 if (env.BATCH_WAIT) ferry.batch({ name: "bulk", queue: side, size: 3, wait: env.BATCH_WAIT * 1000, run: bulk });
 
 const { limit, lease, burst, priority = 4, schedules = {} } = JSON.parse(env.DECLARED ?? "{}");

@@ -6,7 +6,7 @@
 
 Hooks, listeners, failure handlers and batches print a report: a line of JSON with a `kind`. The
 queue `QUEUE-side` has the task `side` with `SIDE_SLOTS`, and the task `bulk` with `BATCH_WAIT`.
-With `SIDE_SHARED`, `side` uses the shared slots, and declares the option with that name, if any.
+With `SIDE_SHARED`, `side` uses the shared slots.
 `DECLARED` has the queue settings and schedules as JSON. With `ONCE`, `obey` has one attempt.
 """
 
@@ -251,11 +251,8 @@ async def undo_runs(task: Context, script):
 
 if "SAGA" in os.environ:
     app.task(name="saga")(follow.function).undo(undo_runs)
-if side_slots := os.environ.get("SIDE_SLOTS"):
+if (side_slots := os.environ.get("SIDE_SLOTS")) or "SIDE_SHARED" in os.environ:
     app.task(name="side", queue=SIDE)(obey.function)
-if option := os.environ.get("SIDE_SHARED"):
-    options = {"unique_ends": {"unique_ends": "start"}, "max_lost_leases": {"max_lost_leases": 1}}
-    app.task(name="side", queue=SIDE, **options.get(option, {}))(obey.function)
 if wait := os.environ.get("BATCH_WAIT"):
     app.batch(size=3, wait=float(wait), queue=SIDE)(bulk)
 

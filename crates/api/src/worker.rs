@@ -25,7 +25,7 @@ pub struct WorkerSettings {
     #[serde(deserialize_with = "json::or_default")]
     #[schemars(length(max = WORKER_QUEUES_MAX))]
     pub queues: Vec<QueueName>,
-    /// The maximum number of tasks that the worker can lease at a time.
+    /// The maximum number of tasks that the worker runs at a time.
     #[serde(deserialize_with = "json::or_worker_slots")]
     #[schemars(range(min = 1, max = WORKER_SLOTS_MAX))]
     pub slots: u32,
@@ -94,7 +94,7 @@ pub struct WorkerDocument {
     /// The queues from which tasks are assigned to the worker; if it is not registered, those of its
     /// latest long poll.
     pub queues: Vec<QueueName>,
-    /// The maximum number of tasks that the worker can lease at a time.
+    /// The maximum number of tasks that the worker runs at a time.
     pub slots: u32,
     /// The resources that the worker has for its tasks.
     #[serde(default, with = "Resources")]
@@ -118,7 +118,7 @@ pub struct WorkerDocument {
 /// The slots and resources that a worker's leases use.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WorkerLoad {
-    /// The number of leases, each of which uses one slot.
+    /// The number of leases. Each uses one slot, or waits for one.
     pub slots: u64,
     /// The sum of the resources that the leased tasks use, by name.
     #[serde(default, with = "Resources")]

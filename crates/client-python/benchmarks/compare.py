@@ -28,9 +28,9 @@ FERRY = "ferry_queue with_ferry --log-level warning"
 CASES = [
     ("Ferry, 10 threads", "with_ferry:produce", f"{FERRY} --slots 10"),
     (
-        "Ferry, futures, 10 threads, time limit, prefetch 100",
+        "Ferry, futures, 10 threads, time limit",
         "with_ferry:produce_with_futures",
-        f"{FERRY} --slots 10 --prefetch 100",
+        f"{FERRY} --slots 10",
     ),
     (
         "Ferry, bulk, 10 coroutines",
@@ -43,9 +43,9 @@ CASES = [
         f"{FERRY} --slots 2 --mode processes",
     ),
     (
-        "Ferry, bulk, 2 processes, prefetch 100",
+        "Ferry, bulk, 2 processes, prefetch 0",
         "with_ferry:produce_in_bulk",
-        f"{FERRY} --slots 2 --mode processes --prefetch 100",
+        f"{FERRY} --slots 2 --mode processes --prefetch 0",
     ),
     ("Ferry, `DistributedQueue.put`", "with_ferry:put", ""),
     ("Ferry through `http.client`", "with_ferry:post", ""),

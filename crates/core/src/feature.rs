@@ -119,6 +119,8 @@ pub enum Feature {
     Retentions,
     /// Tasks follow the declaration of their type, and schedules record their owner.
     Precedence,
+    /// A dequeue can say how many of its tasks would wait for a slot, and an ack how long one has run.
+    Prefetch,
 }
 
 impl Feature {
@@ -170,7 +172,8 @@ impl Feature {
             | Self::FreshPayloads
             | Self::Outages
             | Self::Retentions
-            | Self::Precedence => 5,
+            | Self::Precedence
+            | Self::Prefetch => 5,
         }
     }
 }
@@ -186,6 +189,7 @@ impl Command {
         let of_item = |it: &Settlement| match &it.action {
             Some(Action::Extend(extend)) if extend.refused.is_some() => Some(Feature::Quota),
             Some(Action::Release(release)) if release.keeps_key => Some(Feature::HeldKeys),
+            Some(Action::Ack(ack)) if ack.running_ms.is_some() => Some(Feature::Prefetch),
             _ => None,
         };
         let of_task = |it: &NewTask| {
@@ -196,6 +200,7 @@ impl Command {
         };
         match self {
             Self::PutApiKey(_) | Self::DeleteApiKey(_) => Some(Feature::ApiKeys),
+            Self::Dequeue(dequeue) if dequeue.waiting > 0 => Some(Feature::Prefetch),
             Self::Settle(Settle { items }) | Self::Dequeue(Dequeue { settle: items, .. }) => {
                 items.iter().find_map(of_item)
             }
@@ -214,11 +219,16 @@ impl Command {
     /// Removes the new content that clients send unasked, so that no request fails during an upgrade.
     #[expect(clippy::wildcard_enum_match_arm, reason = "few commands have such content")]
     pub fn drop_new_defaults(&mut self) {
+        if let Self::Dequeue(dequeue) = self {
+            dequeue.max = dequeue.max.saturating_sub(std::mem::take(&mut dequeue.waiting));
+        }
         match self {
             Self::Settle(Settle { items }) | Self::Dequeue(Dequeue { settle: items, .. }) => {
                 for item in items {
-                    if let Some(Action::Release(release)) = &mut item.action {
-                        release.keeps_key = false;
+                    match &mut item.action {
+                        Some(Action::Release(release)) => release.keeps_key = false,
+                        Some(Action::Ack(ack)) => ack.running_ms = None,
+                        _ => {}
                     }
                 }
             }

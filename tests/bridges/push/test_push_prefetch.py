@@ -9,11 +9,13 @@ from targets import Request
 
 def start_behind_slow_task(queue, target, push, **fields):
     """Returns a pusher with one slot, its request, and three tasks that it has fetched."""
+    # After this task, the pusher is busy.
+    queue.enqueue("first")
     queue.enqueue("slow")
     tasks = [queue.enqueue(number, max_attempts=1, **fields) for number in range(3)]
-    target.answer = Request.hold
+    target.answer = lambda it: it.reply() if it.task["payload"] == "first" else it.hold()
     pusher = push("--concurrency=1", "--prefetch=5")
-    [request] = target.until_requests(1)
+    [_, request] = target.until_requests(2)
     wait_until(lambda: "started_at" in queue.task(tasks[-1]), "it has fetched ahead")
     return pusher, request, tasks
 
@@ -23,8 +25,8 @@ def test_tasks_behind_a_slow_one_return_unused_and_keep_their_order(queue, targe
     assert [queue.until(task, "ready")["attempt"] for task in tasks] == [0, 0, 0]
     target.answer = Request.reply
     request.reply()
-    queue.until_count("succeeded", 4)
-    assert [it.task["payload"] for it in target.requests] == ["slow", 0, 1, 2]
+    queue.until_count("succeeded", 5)
+    assert [it.task["payload"] for it in target.requests] == ["first", "slow", 0, 1, 2]
 
 
 def test_a_stop_returns_the_waiting_tasks(queue, target, push):

@@ -6,7 +6,6 @@ use std::str::FromStr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ferry_client::api::UniqueEnd;
 use ferry_client::tasks::{
     App, AppBuilder, BoxError, Context, Declare, JobEvent, Options, QueueOptions, Run, Schedule,
     Task, TaskError, Worker, WorkerHandle,
@@ -78,16 +77,8 @@ fn tasks(queue: &str, state: State) -> AppBuilder<State> {
     if variable::<u32>("SAGA").is_some() {
         app = app.task(SAGA.run(follow).undo(undo_runs));
     }
-    if variable::<u32>("SIDE_SLOTS").is_some() {
+    if variable::<u32>("SIDE_SLOTS").or(variable("SIDE_SHARED")).is_some() {
         app = app.task(SIDE.run(obey).options(in_side_queue.clone()));
-    }
-    if let Some(option) = variable::<String>("SIDE_SHARED") {
-        let options = match option.as_str() {
-            "unique_ends" => in_side_queue.clone().unique_ends(UniqueEnd::Start),
-            "max_lost_leases" => in_side_queue.clone().max_lost_leases(1),
-            _ => in_side_queue.clone(),
-        };
-        app = app.task(SIDE.run(obey).options(options));
     }
     if let Some(wait) = variable("BATCH_WAIT").map(Duration::from_secs_f64) {
         app = app.task(BULK.run_batch(3, wait, bulk).options(in_side_queue));

@@ -1,10 +1,13 @@
 """Workers that fetch ahead."""
 
+import random
+import re
 from itertools import pairwise
 
+import httpx
 import pytest
 
-from cluster import wait_until
+from cluster import TLS, wait_until
 from conftest import Queue, only_pull, parse_time
 
 pytestmark = pytest.mark.usefixtures("typed_tasks")
@@ -14,12 +17,18 @@ def started(queue):
     return [report["id"] for report in queue.reports("before")]
 
 
+def make_busy(queue):
+    """A worker with one slot fetches ahead once it has got and finished this job."""
+    queue.enqueue("echo", "first")
+
+
 def until_fetched(queue, task):
     wait_until(lambda: "started_at" in queue.task(task), f"{task} was fetched")
 
 
 def start_behind_slow_job(queue, **fields):
     """Returns a worker with one slot, the job that it runs, and three that it has fetched."""
+    make_busy(queue)
     slow = queue.order_to_wait()
     tasks = [queue.enqueue("echo", number, max_attempts=1, **fields) for number in range(3)]
     worker = queue.start_worker(slots=1, PREFETCH=5, NAME=queue.name)
@@ -35,7 +44,7 @@ def assert_returned(queue, tasks):
 
 
 @only_pull
-@pytest.mark.parametrize("fields", [{}, {"time_limit_ms": 60_000}, {"max_lost_leases": 1}])
+@pytest.mark.parametrize("fields", [{}, {"time_limit_ms": 60_000}])
 def test_jobs_behind_a_slow_one_return_once_and_a_cancelled_one_never_starts(queue, fields):
     _, slow, (cancelled, *tasks) = start_behind_slow_job(queue, **fields)
     fetched_at = queue.task(tasks[0])["started_at"]
@@ -44,7 +53,7 @@ def test_jobs_behind_a_slow_one_return_once_and_a_cancelled_one_never_starts(que
     assert queue.task(tasks[0])["started_at"] == fetched_at
     queue.gate.touch()
     assert [queue.until(task, "succeeded")["attempt"] for task in tasks] == [1, 1]
-    assert started(queue) == [slow, *tasks]
+    assert started(queue)[1:] == [slow, *tasks]
 
 
 @only_pull
@@ -62,7 +71,7 @@ def test_waiting_jobs_return_without_using_an_attempt(queue, action):
     )
     queue.gate.touch()
     queue.until(slow, "succeeded")
-    assert started(queue) == [slow]
+    assert started(queue)[1:] == [slow]
 
 
 @only_pull
@@ -72,6 +81,7 @@ def test_a_job_that_has_waited_gets_its_whole_time_limit_and_no_more(queue, owne
     limit = {"time_limit_ms": limit_ms}
     if owner == "queue":
         queue.request("PUT", f"/v1/queues/{queue.name}", limit)
+    make_busy(queue)
     queue.order_to_wait(time_limit_ms=600_000)
     limited = queue.order("wait", "/nowhere", max_attempts=1, **(limit if owner == "job" else {}))
     queue.start_worker(slots=1, PREFETCH=5)
@@ -87,6 +97,7 @@ def test_a_job_that_has_waited_gets_its_whole_time_limit_and_no_more(queue, owne
 
 @only_pull
 def test_the_next_job_cannot_block_an_ack_whose_time_limit_may_run(queue):
+    make_busy(queue)
     finished = queue.order_to_wait(time_limit_ms=600_000)
     blocker = queue.order("block", "/nowhere", time_limit_ms=600_000)
     queue.start_worker(slots=1, PREFETCH=5, MODE="asyncio")
@@ -115,6 +126,7 @@ def test_a_job_that_blocks_the_event_loop_holds_back_no_outcome(queue, slots, pr
 @only_pull
 @pytest.mark.parametrize("language", ["python", "typescript"])
 def test_a_job_that_blocks_the_event_loop_fails_at_its_time_limit(queue):
+    make_busy(queue)
     blocker = queue.order("block", "/nowhere", time_limit_ms=1_500, max_attempts=1)
     queue.start_worker(slots=1, PREFETCH=5, MODE="asyncio")
     task = queue.until(blocker, "dead")
@@ -123,11 +135,12 @@ def test_a_job_that_blocks_the_event_loop_fails_at_its_time_limit(queue):
 
 @only_pull
 def test_a_crash_spares_the_jobs_that_may_not_lose_a_lease(queue: Queue) -> None:
+    make_busy(queue)
     queue.order_to_wait()
-    queue.order("abort")
+    fatal = queue.order("abort")
     tasks = [queue.enqueue("echo", number, max_lost_leases=1) for number in range(3)]
     worker = queue.start_worker(slots=1, PREFETCH=5)
-    until_fetched(queue, tasks[-1])
+    until_fetched(queue, fatal)
     queue.gate.touch()
     worker.wait(60)
     assert [queue.task(task)["state"] for task in tasks] == ["ready"] * 3
@@ -135,8 +148,7 @@ def test_a_crash_spares_the_jobs_that_may_not_lose_a_lease(queue: Queue) -> None
 
 @only_pull
 def test_a_crash_spares_a_finished_job_that_may_not_lose_a_lease(queue: Queue) -> None:
-    # After a dequeue that finds this job, the worker is busy and fetches ahead.
-    queue.enqueue("echo", 0)
+    make_busy(queue)
     finished = queue.enqueue("echo", 1, max_lost_leases=1)
     fatal = queue.order("abort")
     queue.start_worker(slots=1, PREFETCH=5).wait(60)
@@ -145,58 +157,49 @@ def test_a_crash_spares_a_finished_job_that_may_not_lose_a_lease(queue: Queue) -
 
 
 @only_pull
-def test_an_assignment_ends_the_extra_slots_at_once(queue: Queue) -> None:
-    _, _, tasks = start_behind_slow_job(queue)
-    for task in tasks:
-        queue.request("DELETE", f"/v1/tasks/{task}")
-    queue.request("PATCH", f"/v1/queues/{queue.name}", {"assign": "least_loaded"})
-    limited = queue.enqueue("echo", 0, time_limit_ms=60_000)
-    # Each decline moves `run_at`.
-    declines = set()
-
-    def has_no_extra_slots():
-        declines.add(queue.task(limited).get("run_at"))
-        assert len(declines) < 30
-        return queue.cluster.get(f"/v1/workers/{queue.name}")["slots"] == 1
-
-    wait_until(has_no_extra_slots, "the worker has registered without extra slots")
-    queue.gate.touch()
-    assert queue.until(limited, "succeeded")["attempt"] == 1
+@pytest.mark.parametrize("seed", [1, 2])
+def test_by_default_only_harmless_jobs_wait_and_all_keep_their_order(queue, seed):
+    chance = random.Random(seed)
+    harmful = [
+        lambda _: {"max_lost_leases": 1},
+        lambda _: {"locks": [queue.name]},
+        lambda number: {"unique": {"key": str(number)}, "unique_ends": "start"},
+    ]
+    options = [chance.choice(harmful)(it) if chance.random() < 0.1 else {} for it in range(200)]
+    ids = [queue.enqueue("echo", number, **fields) for number, fields in enumerate(options)]
+    queue.start_worker(slots=1)
+    tasks = [queue.until(task, "succeeded") for task in ids]
+    assert started(queue) == ids
+    assert {task["attempt"] for task in tasks} == {1}
+    overlaps = [later["started_at"] < earlier["finished_at"] for earlier, later in pairwise(tasks)]
+    assert any(overlaps)
+    assert not any(it and (a or b) for it, (a, b) in zip(overlaps, pairwise(options), strict=True))
 
 
 @only_pull
-@pytest.mark.parametrize("cause", ["queue", "max_lost_leases", "unique_ends"])
-def test_a_setting_or_a_declared_option_prevents_fetching_ahead(queue: Queue, cause: str) -> None:
-    queue.request(
-        "PUT", f"/v1/queues/{queue.side}", {"max_lost_leases": 1 if cause == "queue" else 5}
+def test_the_time_in_the_worker_is_no_run_time(queue):
+    make_busy(queue)
+    ids = [queue.enqueue("echo", number) for number in range(200)]
+    queue.start_worker(slots=1, PREFETCH=200)
+    tasks = [queue.until(task, "succeeded") for task in ids]
+    leased = sum(
+        (parse_time(it["finished_at"]) - parse_time(it["started_at"])).total_seconds()
+        for it in tasks
     )
-    # The jobs themselves could wait.
-    tasks = [queue.enqueue("echo", it, queue=queue.side, max_lost_leases=5) for it in range(10)]
-    queue.start_worker(slots=1, PREFETCH=5, SIDE_SHARED=cause)
-    for earlier, later in pairwise(queue.until(task, "succeeded") for task in tasks):
-        assert later["started_at"] >= earlier["finished_at"]
+    metrics = httpx.get(f"{queue.cluster.url(1)}/metrics", verify=TLS).text
+    [ran] = re.findall(rf'ferry_type_run_seconds_sum{{.*queue="{queue.name}".*}} (\S+)', metrics)
+    assert float(ran) < leased / 2
 
 
 @only_pull
 def test_a_queue_of_jobs_that_must_not_wait_keeps_its_turns(queue: Queue) -> None:
-    for number in range(40):
+    for number in range(100):
         queue.enqueue("echo", number)
     limited = [queue.enqueue("echo", it, queue=queue.side, max_lost_leases=1) for it in range(8)]
-    queue.start_worker(slots=1, PREFETCH=10, SIDE_SHARED="none")
+    queue.start_worker(slots=1, PREFETCH=5, SIDE_SHARED=1)
     queue.until(limited[-1], "succeeded")
-    # One dequeue can fetch ahead before the worker sees such a job.
-    assert started(queue).index(limited[-1]) < 32
-
-
-@only_pull
-def test_later_jobs_do_not_overtake_one_that_returns(queue: Queue) -> None:
-    tasks = [queue.order_to_wait(), queue.enqueue("echo", 0, max_lost_leases=1)]
-    tasks += [queue.enqueue("echo", number, priority=0) for number in range(3)]
-    queue.start_worker(slots=1, PREFETCH=5)
-    until_fetched(queue, tasks[-1])
-    queue.gate.touch()
-    wait_until(lambda: queue.counts()["succeeded"] == len(tasks), "all jobs have succeeded")
-    assert started(queue) == tasks
+    # In each round, the other queue gets the slot and five waiting jobs.
+    assert started(queue).index(limited[-1]) < 8 * 7
 
 
 @only_pull
@@ -224,14 +227,12 @@ def test_jobs_with_a_long_time_to_live_or_a_time_limit_are_fetched_ahead(queue, 
     assert any(later["started_at"] < earlier["finished_at"] for earlier, later in pairs)
 
 
-def test_each_job_runs_once_and_assigning_queues_get_no_extra_slots(queue, policy):
-    tasks = [
-        queue.enqueue("echo", number, locks=[f"{queue.name}-{number % 8}"]) for number in range(20)
-    ]
+def test_each_job_runs_once_and_the_cluster_knows_the_true_slots(queue):
+    tasks = [queue.enqueue("echo", number) for number in range(20)]
     queue.start_worker(slots=2, PREFETCH=5, NAME=queue.name, BATCH_WAIT=0.01, MODE="asyncio")
     wait_until(lambda: queue.counts()["succeeded"] == len(tasks), "all jobs have succeeded")
     assert sorted(started(queue)) == sorted(tasks)
-    assert queue.cluster.get(f"/v1/workers/{queue.name}")["slots"] == (7 if policy == "pull" else 2)
+    assert queue.cluster.get(f"/v1/workers/{queue.name}")["slots"] == 2
     queue.until(queue.enqueue("bulk", {"do": "", "text": ""}, queue=queue.side), "succeeded")
     assert queue.cluster.get(f"/v1/workers/{queue.name}.{queue.side}")["slots"] == 3
 
@@ -239,6 +240,7 @@ def test_each_job_runs_once_and_assigning_queues_get_no_extra_slots(queue, polic
 @only_pull
 @pytest.mark.parametrize("language", ["python"])
 def test_a_child_that_dies_costs_only_its_own_job(queue):
+    make_busy(queue)
     queue.order_to_wait()
     fatal = queue.order("abort", max_attempts=1)
     tasks = [queue.enqueue("echo", number) for number in range(3)]

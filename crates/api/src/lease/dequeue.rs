@@ -55,6 +55,10 @@ pub struct DequeueRequest {
     /// with the `running_ms` of an extension.
     #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
     pub ahead: bool,
+    /// The number of the `max` tasks for which the worker has no free slot. They are leased only while all
+    /// tasks may wait, which then count as `ahead`. Without any free slot, `wait_ms` is ignored.
+    #[schemars(range(min = 0, max = DEQUEUE_MAX))]
+    pub waiting: Option<u32>,
 }
 
 /// Rules for a task that loses its lease.
@@ -116,6 +120,8 @@ pub struct CheckedDequeue {
     pub ends_on_delete: bool,
     /// True if the tasks may wait in the worker.
     pub ahead: bool,
+    /// The number of the `max` tasks for which the worker has no free slot.
+    pub waiting: u32,
 }
 
 /// The leased tasks, and the results of the settlements in the request.
@@ -144,6 +150,8 @@ impl DequeueRequest {
         };
         InvalidField::check_items("queues", queues.len(), DEQUEUE_QUEUES_MAX)?;
         InvalidField::check_range("max", self.max, 1..=DEQUEUE_MAX)?;
+        let waiting = self.waiting.unwrap_or(0);
+        InvalidField::check_range("waiting", waiting, 0..=DEQUEUE_MAX)?;
         InvalidField::check_millis("wait_ms", self.wait_ms, 0, DEQUEUE_WAIT_MAX)?;
         if let Some(lease) = self.lease_ms {
             InvalidField::check_millis("lease_ms", lease, 1, LEASE_MAX)?;
@@ -159,6 +167,7 @@ impl DequeueRequest {
             on_loss: self.on_loss,
             ends_on_delete: self.ends_on_delete,
             ahead: self.ahead,
+            waiting,
         })
     }
 }
@@ -176,6 +185,7 @@ impl Default for DequeueRequest {
             ends_on_delete: false,
             on_loss: None,
             ahead: false,
+            waiting: None,
         }
     }
 }

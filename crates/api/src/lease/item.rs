@@ -87,7 +87,7 @@ impl TryFrom<Item> for Settlement {
             ("wake", wake.is_some(), &[ActionName::Release]),
             ("records", !records.is_empty(), &[ActionName::Extend]),
             ("lease_ms", lease_ms.is_some(), &[ActionName::Extend]),
-            ("running_ms", running_ms.is_some(), &[ActionName::Extend]),
+            ("running_ms", running_ms.is_some(), &[ActionName::Ack, ActionName::Extend]),
             ("report", report.is_some(), &[ActionName::Ack, ActionName::Nack, ActionName::Extend]),
         ] {
             if is_given && !owners.contains(&action) {
@@ -97,7 +97,7 @@ impl TryFrom<Item> for Settlement {
             }
         }
         let action = match action {
-            ActionName::Ack => Action::Ack(AckRequest { result, report, late }),
+            ActionName::Ack => Action::Ack(AckRequest { result, report, late, running_ms }),
             ActionName::Nack => Action::Nack(NackRequest {
                 error,
                 delay_ms,
@@ -141,9 +141,13 @@ impl From<Settlement> for Item {
             wake: None,
         };
         match action {
-            Action::Ack(AckRequest { result, report, late }) => {
-                Self { result, report, late: late.then_some(true), ..bare(ActionName::Ack) }
-            }
+            Action::Ack(AckRequest { result, report, late, running_ms }) => Self {
+                result,
+                report,
+                late: late.then_some(true),
+                running_ms,
+                ..bare(ActionName::Ack)
+            },
             Action::Nack(NackRequest {
                 error,
                 delay_ms,

@@ -50,6 +50,10 @@ pub struct AckRequest {
     /// the task has moved or got another payload since.
     #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
     pub late: bool,
+    /// The milliseconds for which the task has run, if it has waited in the worker before. Metrics and
+    /// forecasts then use this time.
+    #[schemars(range(min = 0, max = millis(DELAY_MAX)))]
+    pub running_ms: Option<u64>,
 }
 
 /// The body of `POST /v1/leases/{lease}/nack`. It may be left out.
@@ -172,6 +176,7 @@ impl AckRequest {
     /// If the result is larger than 1 MiB, or the progress larger than 1 KiB.
     pub fn check(mut self) -> Result<Self, InvalidField> {
         self.report = check_report(self.report)?;
+        InvalidField::check_millis("running_ms", self.running_ms.unwrap_or(0), 0, DELAY_MAX)?;
         let bytes = self.result.as_ref().map_or(0, |result| result.get().len());
         InvalidField::check_length("result", bytes, PAYLOAD_BYTES_MAX, "bytes").map(|()| self)
     }
@@ -317,7 +322,7 @@ mod tests {
     #[test]
     fn long_result_is_rejected() {
         let long = crate::raw_json(&"x".repeat(PAYLOAD_BYTES_MAX)).expect("has a JSON form");
-        let error = AckRequest { result: Some(long), report: None, late: false }
+        let error = AckRequest { result: Some(long), ..AckRequest::default() }
             .check()
             .expect_err("too long");
         assert_eq!(error.to_string(), "`result` must have at most 1048576 bytes, not 1048578");

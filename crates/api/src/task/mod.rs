@@ -55,7 +55,7 @@ pub struct LeaseDocument {
     #[serde(with = "Rfc3339")]
     pub expires_at: Timestamp,
     /// A time limit that has not begun, in milliseconds; only after a dequeue with
-    /// `ahead`. Send `running_ms` with each extension after the start, first within this time.
+    /// `ahead` or `waiting`. Send `running_ms` with each extension after the start, first within this time.
     pub time_limit_ms: Option<u64>,
 }
 

@@ -69,9 +69,6 @@ pub(crate) struct Push {
     /// Maximum number of requests at once
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = value_parser!(u16).range(1..=10_000))]
     concurrency: u16,
-    /// Number of further tasks to lease while the target is busy and healthy; for short requests
-    #[arg(long, value_name = "N", default_value_t = 0, value_parser = value_parser!(u16).range(0..=1_000))]
-    prefetch: u16,
     /// Time after which a request without a response fails its attempt
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration::<1>)]
     timeout: u64,
@@ -120,8 +117,7 @@ impl Push {
             .options
             .connect(global, progress.clone(), self.concurrency.into())
             .await?
-            .throttle(pusher.slots())
-            .prefetch(self.prefetch.into());
+            .throttle(pusher.slots());
         if let Some(name) = self.worker {
             worker = worker.name(name);
         }

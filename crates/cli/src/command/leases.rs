@@ -73,8 +73,7 @@ impl Ack {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let request = AckRequest {
             result: self.result.as_deref().map(payload::argument).transpose()?,
-            report: None,
-            late: false,
+            ..AckRequest::default()
         };
         let settled = fetch(global.client()?.ack(self.lease, &request)).await?;
         global.output().show(&settled, task_state)

@@ -153,7 +153,7 @@ impl Program {
         match end {
             End::Exit(Ok(status)) if !status.success() => failed(&describe(status), stderr.kept()),
             End::Exit(Ok(_)) | End::EndlessOutput => match stdout.result() {
-                Ok(result) => Outcome::Done(AckRequest { result, report: None, late: false }),
+                Ok(result) => Outcome::Done(AckRequest { result, ..AckRequest::default() }),
                 // A retry would repeat the effects of the command, and fail in the same way.
                 Err(error) => Outcome::Failed(NackRequest {
                     error: Some(error),

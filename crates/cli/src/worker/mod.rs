@@ -29,6 +29,10 @@ pub(crate) struct WorkerOptions {
     /// Lease duration, such as 30s [default: the task's]
     #[arg(long, value_name = "DURATION", value_parser = arguments::millis)]
     lease_ms: Option<u64>,
+    /// Number of further tasks to lease while all slots are busy [default: up to 200, while tasks are
+    /// short]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(0..=1_000))]
+    prefetch: Option<u16>,
     /// Print only warnings, failed tasks and the final count
     #[arg(long, short)]
     quiet: bool,
@@ -54,6 +58,9 @@ impl WorkerOptions {
             .listener(move |event| progress.handle(&event));
         if let Some(lease) = self.lease_ms {
             worker = worker.lease(Duration::from_millis(lease));
+        }
+        if let Some(tasks) = self.prefetch {
+            worker = worker.prefetch(tasks.into());
         }
         Ok(if self.drain { worker.until_empty() } else { worker })
     }

@@ -7,7 +7,7 @@ import type { Api } from "../transport/openapi.js";
 
 /** The end of an attempt. An ack has the JSON of the result, if there is one. `startOver` is JSON too. */
 export type Outcome =
-  | { action: "ack"; result: string | undefined }
+  | { action: "ack"; result: string | undefined; runningMs?: number }
   | { action: "nack"; error: string; dead: boolean; declineMs?: number; delayMs?: number }
   | { action: "release"; delayMs: number; wake?: Api["Wake"]; startOver?: string; lost?: true };
 
@@ -91,8 +91,10 @@ export function unstorable(subject: string, reason: string | undefined): Outcome
 /** Returns the JSON that settles a lease, without the report. */
 export function bodyOf(outcome: Outcome): string {
   switch (outcome.action) {
-    case "ack":
-      return outcome.result === undefined ? "{}" : withField("{}", "result", outcome.result);
+    case "ack": {
+      const fields = outcome.runningMs === undefined ? "{}" : `{"running_ms":${outcome.runningMs}}`;
+      return outcome.result === undefined ? fields : withField(fields, "result", outcome.result);
+    }
     case "nack":
       return JSON.stringify({
         error: outcome.error || undefined,

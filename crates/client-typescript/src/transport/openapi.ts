@@ -13,6 +13,11 @@ export interface Api {
         report?: Api["Report"] | null;
         /** @description The result of the task: any JSON value of up to 1 MiB. */
         result?: unknown;
+        /**
+         * Format: int64
+         * @description The milliseconds for which the task has run, if it has waited in the worker before. Metrics and forecasts then use this time.
+         */
+        running_ms?: number | null;
     };
     /**
      * @description The rule by which tasks are assigned to registered workers. They can always dequeue tasks as well.
@@ -215,6 +220,8 @@ export interface Api {
         settle?: Api["Settlement"][] | null;
         /** @description The maximum time to wait for a task if none is ready, in milliseconds. If enqueues create queues, the dequeue also waits for a queue that does not exist yet. Default: `0`. */
         wait_ms?: number | null;
+        /** @description The number of the `max` tasks for which the worker has no free slot. They are leased only while all tasks may wait, which then count as `ahead`. Without any free slot, `wait_ms` is ignored. */
+        waiting?: number | null;
         /** @description The name of the worker. Only a registered worker can lease tasks with `resources` or a `selector`. */
         worker?: Api["WorkerName"] | null;
     };
@@ -385,7 +392,7 @@ export interface Api {
         id: Api["LeaseId"];
         /**
          * Format: int64
-         * @description A time limit that has not begun, in milliseconds; only after a dequeue with `ahead`. Send `running_ms` with each extension after the start, first within this time.
+         * @description A time limit that has not begun, in milliseconds; only after a dequeue with `ahead` or `waiting`. Send `running_ms` with each extension after the start, first within this time.
          */
         time_limit_ms?: number;
         /**
@@ -1585,7 +1592,7 @@ export interface Api {
         session_ms: number;
         /**
          * Format: int64
-         * @description The maximum number of tasks that the worker can lease at a time.
+         * @description The maximum number of tasks that the worker runs at a time.
          */
         slots: number;
         /** @description The name of the worker, as in `/v1/workers/{worker}`. */
@@ -1620,7 +1627,7 @@ export interface Api {
         resources: Api["Resources"];
         /**
          * Format: int64
-         * @description The number of leases, each of which uses one slot.
+         * @description The number of leases. Each uses one slot, or waits for one.
          */
         slots: number;
     };
@@ -1641,7 +1648,7 @@ export interface Api {
         resources?: Api["Resources"] | null;
         /** @description The time without a heartbeat after which the session ends, in milliseconds. Default: `10000`. */
         session_ms?: number | null;
-        /** @description The maximum number of tasks that the worker can lease at a time. Default: `1`. */
+        /** @description The maximum number of tasks that the worker runs at a time. Default: `1`. */
         slots?: number | null;
     };
     /** @description A workflow with a page of its tasks. */

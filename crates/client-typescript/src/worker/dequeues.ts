@@ -64,31 +64,34 @@ export class Dequeues {
   }
 
   async #fill(stopping: AbortSignal): Promise<void> {
+    const { prefetch } = this.#slots;
+    const rest = prefetch.mayRefill ? prefetch.size / 2 : 0;
+    const isWorthwhile = (): boolean => stopping.aborted || prefetch.length <= rest;
+    if (!isWorthwhile()) await this.#parts.changes.until(isWorthwhile, REFILL_MS);
     await this.#parts.changes.until(() => {
       this.#slots.fill();
-      if (this.#room() > 0) return true;
+      const { free, waiting } = this.#slots.room(this.#isBusy);
+      if (free + waiting > 0) return true;
       // An assigned task can take the slot of an ack, which must not wait for another one.
       this.#parts.settlements.confirm(this.#parts.settlements.take(), []);
       return stopping.aborted;
     });
-    const isWorthwhile = (): boolean => stopping.aborted || this.#slots.prefetch.length <= this.#ahead() / 2;
-    if (!isWorthwhile()) await this.#parts.changes.until(isWorthwhile, REFILL_MS);
     // Functions that end in the same turn of the event loop share the request.
     await nextTurn();
-    const max = this.#room();
-    if (stopping.aborted || max <= 0) return;
+    const { free, waiting } = this.#slots.room(this.#isBusy);
+    if (stopping.aborted || free + waiting === 0) return;
     const queues = this.#nextQueues();
-    if (queues.length > 0) return this.#dequeue(queues, max, stopping);
+    if (queues.length > 0) return this.#dequeue(queues, free, waiting, stopping);
     this.#setBusy(false);
     await sleep(RETRY_DELAY_MS, stopping);
   }
 
-  async #dequeue(queues: string[], max: number, stopping: AbortSignal): Promise<void> {
+  async #dequeue(queues: string[], free: number, waiting: number, stopping: AbortSignal): Promise<void> {
     const { sender, settlements } = this.#parts;
     const acks = settlements.take();
     const waitMs = this.#isBusy ? 0 : WAIT_MS;
-    const ahead = this.#registration.extraSlots > 0;
-    const fields = { queues, max, wait_ms: waitMs, worker: this.#registration.name, ...(ahead && { ahead }) };
+    const max = free + waiting;
+    const fields = { queues, max, wait_ms: waitMs, worker: this.#registration.name, ...(waiting > 0 && { waiting }) };
     let body = JSON.stringify(fields satisfies Api["DequeueFromRequest"]);
     if (acks.length > 0) body = withField(body, "settle", `[${acks.map((ack) => ack.item).join(",")}]`);
     let response: Api["DequeueResponse"] = { tasks: [] };
@@ -107,25 +110,19 @@ export class Dequeues {
     } finally {
       settlements.confirm(acks, response.settled ?? []);
     }
-    this.#setBusy(response.tasks.length === fields.max);
-    this.#slots.receive(...(response.tasks as LeasedTask[]));
-  }
-
-  /** Returns the size of the next dequeue. */
-  #room(): number {
-    return this.#slots.room(this.#ahead());
-  }
-
-  /** Returns the number of jobs that may wait. */
-  #ahead(): number {
-    return this.#isBusy ? this.#slots.prefetch.size : 0;
+    const leased = response.tasks.length;
+    // A queue keeps its turn while its next job needs a free slot.
+    if (leased + free > 0) this.#turn += 1;
+    this.#setBusy(leased >= Math.max(free, 1));
+    this.#slots.prefetch.mayRefill = leased === max && waiting > 0;
+    this.#slots.receive(response.tasks as LeasedTask[], free);
   }
 
   /** Each dequeue begins with another queue, so that none of them starves. */
   #nextQueues(): string[] {
     const now = performance.now();
     const queues = this.#registration.pullQueues.filter((queue) => (this.#missing.get(queue) ?? now) <= now);
-    const first = this.#turn++ % queues.length;
+    const first = this.#turn % queues.length;
     return [...queues.slice(first), ...queues.slice(0, first)];
   }
 

@@ -28,7 +28,7 @@ export interface Shared {
   ferry: Host;
   tasks: ReadonlyMap<string, Declaration>;
   journal: Journal;
-  prefetch: number;
+  prefetch: number | undefined;
   deployWaitMs: number;
   hungAfterMs: number;
   stopping: AbortSignal;
@@ -79,6 +79,7 @@ export class Lane {
   readonly changes: Changes = new Changes();
   readonly #settings: Settings;
   readonly #shared: Shared;
+  readonly #prefetch: number | undefined;
   readonly #watchdog = new Watchdog();
   readonly #collectors = new Map<string, Collector>();
 
@@ -88,14 +89,12 @@ export class Lane {
     this.#shared = shared;
     this.registration = new Registration(shared.ferry.cluster, name, settings, shared.journal);
     this.registration.onSession = this.#watchdog.setSession;
-    this.registration.prefetch = shared.prefetch;
+    this.#prefetch = shared.prefetch;
     for (const { name: task, batch } of shared.tasks.values()) {
-      const { queue, settings: options } = shared.ferry.named(task);
-      const isServed = settings.queues.includes(queue);
-      // A release would not restore the unique key, and a crash would kill the waiting jobs.
-      const mustNotWait = options.uniqueEnds === "start" || options.maxLostLeases === 1;
-      if (isServed && (batch || mustNotWait)) this.registration.prefetch = 0;
       if (batch === undefined) continue;
+      const isServed = settings.queues.includes(shared.ferry.named(task).queue);
+      // The jobs of a batch wait in their slots instead.
+      if (isServed) this.#prefetch = 0;
       const onSplit = (count: number, error: unknown): void =>
         shared.journal.write(
           "warn",
@@ -131,7 +130,7 @@ export class Lane {
     const dequeues = new Dequeues(registration, slots, parts).run(stopping).catch(fail);
     // Both keep the session alive until the last job has ended.
     registration.keepAlive(closed.signal).catch(fail);
-    registration.receiveAssignments(closed.signal, (task) => slots.receive(task)).catch(fail);
+    registration.receiveAssignments(closed.signal, (task) => slots.receive([task], 1)).catch(fail);
 
     await aborted(stopping);
     slots.close();
@@ -182,6 +181,7 @@ export class Lane {
     return {
       ...this.#shared,
       settings: this.#settings,
+      prefetch: this.#prefetch,
       registration: this.registration,
       watchdog: this.#watchdog,
       inContext: journal.inContext,

@@ -46,6 +46,8 @@ export class Lease {
   isHeld: boolean = true;
   isExtended: boolean = true;
   hasStarted: boolean = false;
+  /** True if the job was fetched ahead. */
+  hasWaited: boolean = false;
   /** A time limit that the cluster enforces only once it knows the start. */
   laterLimitMs: number | undefined;
 

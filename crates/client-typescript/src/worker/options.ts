@@ -10,7 +10,7 @@ import type { Logger } from "./journal.js";
 export interface WorkerOptions {
   /** The number of jobs that run at a time, up to 1,000. Default: 10. */
   slots?: number | undefined;
-  /** The number of jobs that may wait for a slot, up to 1,000. Speeds up short jobs without a time limit. Default: 0. */
+  /** The number of jobs that may wait for a slot, up to 1,000. Default: up to 200, while jobs are short. */
   prefetch?: number | undefined;
   /** Gives queues slots of their own. The others share `slots`. */
   queueSlots?: Readonly<Record<string, number>> | undefined;

@@ -3,7 +3,7 @@
 import { performance } from "node:perf_hooks";
 import { hasCode, RequestRejected } from "../errors.js";
 import { SLOTS_MAX } from "../tasks/checks.js";
-import { sleep, within } from "../time.js";
+import { sleep } from "../time.js";
 import type { Cluster } from "../transport/cluster.js";
 import { decode, encode } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
@@ -28,8 +28,6 @@ let processName: string | undefined;
 
 export class Registration {
   readonly name: string;
-  /** The number of jobs that may wait for a slot. */
-  prefetch: number = 0;
   /** The queues whose tasks are not assigned, but must be dequeued. */
   pullQueues: string[] = [];
   /** The settings of the queues that exist. */
@@ -47,9 +45,6 @@ export class Registration {
   /** The last time at which the cluster has confirmed the session, and the slots that it knows. */
   #confirmedAt = -Infinity;
   #knownSlots = 0;
-  /** True after an assignment to a worker with extra slots, which starts the next heartbeat at once. */
-  #wasAssigned = false;
-  #wake: () => void = () => {};
 
   constructor(cluster: Cluster, name: string, settings: Settings, journal: Journal) {
     this.name = name;
@@ -63,36 +58,14 @@ export class Registration {
     return performance.now() - this.#confirmedAt < this.#settings.session_ms;
   }
 
-  /** The slots to register for waiting jobs. Assignments would keep them filled. */
-  get extraSlots(): number {
-    const { queues, slots } = this.#settings;
-    return this.pullQueues.length < queues.length ? 0 : Math.min(this.prefetch, SLOTS_MAX - slots);
-  }
-
-  /** True if the cluster knows slots for waiting jobs. */
-  get hasRegisteredExtraSlots(): boolean {
-    return this.prefetch > 0 && this.#knownSlots > this.#settings.slots;
-  }
-
   get #slots(): number {
-    return Math.min(this.#settings.slots + this.extraSlots + this.hungLeases(), SLOTS_MAX);
+    return Math.min(this.#settings.slots + this.hungLeases(), SLOTS_MAX);
   }
 
   /** Extends leases, which also counts as a heartbeat. */
   async extend(tasks: LeasedTask[]): Promise<Api["SettledItem"][]> {
     const body = JSON.stringify({ settle: tasks.map(({ lease }) => ({ action: "extend", lease: lease.id })) });
     return (await this.#sendOnce<{ settled: Api["SettledItem"][] }>("POST", pathOf("leases", "settle"), body)).settled;
-  }
-
-  /** Returns the jobs without a cancellation, loss, pause or drain. */
-  async startable(tasks: LeasedTask[]): Promise<LeasedTask[]> {
-    const settled = await this.extend(tasks);
-    if ((await this.#sendOnce<Api["WorkerDocument"]>("GET", pathOf("workers", this.name))).draining) return [];
-    const held = tasks.filter((_, position) => settled[position]?.status === 200 && !settled[position].cancelled);
-    const queues = new Set(held.map((task) => task.queue));
-    for (const queue of queues)
-      if ((await this.#sendOnce<Api["QueueDocument"]>("GET", pathOf("queues", queue))).paused) queues.delete(queue);
-    return held.filter((task) => queues.has(task.queue));
   }
 
   /** Ends the leases of an earlier process with this name, which may have started their jobs. */
@@ -137,7 +110,7 @@ export class Registration {
     const path = pathOf("workers", this.name, "heartbeat");
     let wasDrained = false;
     while (!signal.aborted) {
-      await this.#untilHeartbeat(signal);
+      await sleep(this.#settings.session_ms * HEARTBEAT_AFTER, signal);
       try {
         const { draining } = await this.#cluster.send<Api["Heartbeat"]>({
           method: "POST",
@@ -171,12 +144,7 @@ export class Registration {
   async receiveAssignments(signal: AbortSignal, onAssigned: (task: LeasedTask) => void): Promise<void> {
     const onLine = (line: string): void => {
       const task = assignmentIn(line);
-      if (task === undefined) return;
-      if (this.hasRegisteredExtraSlots) {
-        this.#wasAssigned = true;
-        this.#wake();
-      }
-      onAssigned(task);
+      if (task !== undefined) onAssigned(task);
     };
     while (!signal.aborted) {
       // If the session has ended, the next heartbeat registers the worker again.
@@ -206,17 +174,6 @@ export class Registration {
   async deregister(): Promise<void> {
     if (await this.#ownsName().catch(() => false))
       await this.#sendOnce("DELETE", pathOf("workers", this.name)).catch(() => {});
-  }
-
-  /** Returns early after an assignment, so that the extra slots get no more of them. */
-  async #untilHeartbeat(signal: AbortSignal): Promise<void> {
-    const { promise: assigned, resolve } = Promise.withResolvers<void>();
-    this.#wake = resolve;
-    if (!this.#wasAssigned) await within(this.#settings.session_ms * HEARTBEAT_AFTER, assigned, signal);
-    if (!this.#wasAssigned) return;
-    this.#wasAssigned = false;
-    // The policies decide, because a new stream also repeats the leases of dequeues.
-    await this.#readPolicies(signal).catch(throwRefusal);
   }
 
   /** Returns false if a later process has taken the name, for example while this one was blocked. */

@@ -8,6 +8,7 @@
 import { performance } from "node:perf_hooks";
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { FerryError } from "../errors.js";
+import { SLOTS_MAX } from "../tasks/checks.js";
 import { type Outcome, OVERDUE, RELEASED, UNSTARTED } from "../tasks/outcome.js";
 import { TIMER_MAX_MS } from "../time.js";
 import type { Sender } from "../transport/request.js";
@@ -24,6 +25,7 @@ import type { Watchdog } from "./watchdog/watchdog.js";
 
 export interface Setup {
   settings: { readonly slots: number };
+  prefetch: number | undefined;
   hungAfterMs: number;
   registration: Registration;
   watchdog: Watchdog;
@@ -69,19 +71,24 @@ export class Slots {
     this.#setup = setup;
     this.#parts = parts;
     setup.registration.hungLeases = () => this.held.filter((lease) => !this.running.has(lease)).length;
-    this.prefetch = new Prefetch(
-      setup.registration,
-      (task) => parts.settlements.add(new Lease(parts.sender, task), UNSTARTED),
-      () => [...this.running, ...parts.settlements.inFlight].map((lease) => lease.attempt.task),
+    this.prefetch = new Prefetch(setup.prefetch, (task) =>
+      parts.settlements.add(new Lease(parts.sender, task), UNSTARTED),
     );
   }
 
-  /** Returns the size of the next dequeue. Acks that wait for it do not count, because it settles them first. */
-  room(ahead: number): number {
+  /**
+   * Returns the numbers of jobs that the next dequeue gets for free slots, and to wait. Acks that wait for it do not
+   * count, because it settles them first.
+   */
+  room(isBusy: boolean): { free: number; waiting: number } {
+    const { prefetch } = this;
+    const { slots } = this.#setup.settings;
+    const { inFlight, returning } = this.#parts.settlements;
     // Later jobs would overtake them.
-    if (this.#parts.settlements.returning > 0) return 0;
-    const held = this.running.size + this.#waiting.size + this.prefetch.length + this.#parts.settlements.inFlight.size;
-    return this.#setup.settings.slots + ahead - held;
+    if (returning > 0) return { free: 0, waiting: 0 };
+    const free = Math.max(slots - this.running.size - this.#waiting.size - prefetch.length - inFlight.size, 0);
+    const size = isBusy && (free > 0 || prefetch.mayRefill) ? Math.min(prefetch.size, SLOTS_MAX - slots) : 0;
+    return { free, waiting: Math.max(size - prefetch.length, 0) };
   }
 
   get holdsLeases(): boolean {
@@ -97,14 +104,14 @@ export class Slots {
     return this.#seen.has(lease) || this.#seenEarlier.has(lease);
   }
 
-  /** Takes the jobs of one response. */
-  receive(...tasks: LeasedTask[]): void {
-    const { slots } = this.#setup.settings;
-    const unseen = tasks.filter((task) => this.#remember(task));
-    const free = slots - this.running.size - this.#urgent;
-    if (!this.prefetch.admit(unseen, free, this.#parts.settlements.inFlight.size - this.#urgent)) return;
-    for (const task of unseen)
-      if (this.#isClosed || !this.prefetch.keep(task, this.running.size + this.#urgent < slots)) this.#accept(task);
+  /** Takes the jobs of a response. Those beyond the free slots of its request wait. */
+  receive(tasks: LeasedTask[], free: number): void {
+    for (const [position, task] of tasks.entries()) {
+      if (!this.#remember(task)) continue;
+      if (position < free || this.#isClosed) this.#accept(task);
+      else this.prefetch.push(task);
+    }
+    this.fill();
   }
 
   /** Returns true if the lease is new. */
@@ -124,11 +131,11 @@ export class Slots {
     while (this.running.size + this.#urgent < this.#setup.settings.slots) {
       const next = this.prefetch.pop();
       if (next === undefined) return;
-      this.#accept(next);
+      this.#accept(next).hasWaited = true;
     }
   }
 
-  #accept(task: LeasedTask): void {
+  #accept(task: LeasedTask): Lease {
     const queue = this.#setup.registration.queues.get(task.queue);
     const lease = new Lease(this.#parts.sender, task, this, queue?.time_limit_ms);
     if (this.#isClosed) this.#release(lease);
@@ -141,6 +148,7 @@ export class Slots {
           Math.min(SLOT_WAIT_MS, lease.durationMs / 2, startWaitMs(lease.attempt.limitMs)),
         ),
       );
+    return lease;
   }
 
   /** Starts no more functions. */
@@ -182,7 +190,9 @@ export class Slots {
 
   #onEnded(lease: Lease, result: Outcome): void {
     const isOverdue = lease.hasStarted && performance.now() > lease.receivedAt + (lease.laterLimitMs ?? Infinity);
-    const outcome = isOverdue ? OVERDUE : result;
+    let outcome = isOverdue ? OVERDUE : result;
+    if (lease.hasWaited && outcome.action === "ack")
+      outcome = { action: "ack", result: outcome.result, runningMs: Math.floor(performance.now() - lease.receivedAt) };
     clearTimeout(this.#interrupted.get(lease));
     this.#interrupted.delete(lease);
     const key = this.#setup.watchdog.end(lease, outcome);

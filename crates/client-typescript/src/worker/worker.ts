@@ -76,7 +76,7 @@ export class Worker {
       ferry,
       tasks: withFailureHandlers(tasks),
       journal: this.#journal,
-      prefetch: options.prefetch ?? 0,
+      prefetch: options.prefetch,
       deployWaitMs: deployWaitOf(options),
       hungAfterMs: limitOf(options.hungAfter ?? (isDebugged ? Infinity : "10s"), "hungAfter"),
       stopping: this.#stopping.signal,

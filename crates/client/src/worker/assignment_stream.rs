@@ -2,11 +2,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferry_api::Code;
-use tokio::sync::{Notify, mpsc};
-use tokio::time::{Instant, timeout};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use super::main_loop::Input;
-use super::registration::{Registration, unless_session_is_over};
+use super::registration::Registration;
 use super::{Event, Worker};
 use crate::Error;
 
@@ -30,46 +30,39 @@ pub(super) struct AssignmentStream {
 
 impl AssignmentStream {
     pub(super) async fn register(&self) -> Result<(), Error> {
-        self.survey(false).await?;
+        self.survey().await?;
         self.registration.register(&self.worker.client).await
     }
 
     /// Runs until the worker has to stop.
     pub(super) async fn run(self) -> Input {
-        let arrived = Notify::new();
         Input::Stop(tokio::select! {
-            rejection = self.stay_connected(&arrived) => rejection,
-            outcome = self.follow_queues(&arrived) => outcome,
+            rejection = self.stay_connected() => rejection,
+            outcome = self.follow_queues() => outcome,
         })
     }
 
-    /// Surveys the queues at intervals, and after an assignment that may be for an extra slot. The
-    /// cluster would assign a declined task again and again while it knows these slots.
-    async fn follow_queues(&self, arrived: &Notify) -> Result<(), Error> {
+    async fn follow_queues(&self) -> Result<(), Error> {
         loop {
-            let arrival = timeout(self.worker.survey_interval(), arrived.notified()).await;
-            if let Some(outcome) = self.worker.outcome_after(self.survey(arrival.is_ok()).await) {
+            tokio::time::sleep(self.worker.survey_interval()).await;
+            if let Some(outcome) = self.worker.outcome_after(self.survey().await) {
                 return outcome;
             }
         }
     }
 
     /// Returns true if the queues are empty.
-    async fn survey(&self, updates_slots: bool) -> Result<bool, Error> {
+    async fn survey(&self) -> Result<bool, Error> {
         self.registration.survey.send_replace(self.worker.survey_queues().await?);
-        if updates_slots {
-            // The next connection starts a new session.
-            unless_session_is_over(self.registration.confirm(&self.worker.client).await)?;
-        }
         Ok(self.registration.survey.borrow().are_empty)
     }
 
-    async fn stay_connected(&self, arrived: &Notify) -> Result<(), Error> {
+    async fn stay_connected(&self) -> Result<(), Error> {
         let pause_max = PAUSE_MAX.min(self.registration.heartbeat_interval());
         let mut backoff = Backoff { short_connections: 0, leader: None, pause_max };
         loop {
             let started = Instant::now();
-            let ended = self.receive(arrived, &mut backoff).await;
+            let ended = self.receive(&mut backoff).await;
             let pause = match &ended {
                 // No other worker has ended this stream, and the next node may have tasks.
                 Err(Error::Unanswered { .. }) if started.elapsed() > 2 * PAUSE_MIN => {
@@ -90,7 +83,7 @@ impl AssignmentStream {
 
     /// Receives assignments until the stream ends. Registers the worker again if its session has
     /// expired.
-    async fn receive(&self, arrived: &Notify, backoff: &mut Backoff) -> Result<(), Error> {
+    async fn receive(&self, backoff: &mut Backoff) -> Result<(), Error> {
         let (client, name) = (&self.worker.client, &self.registration.name);
         let opened = match client.assignments(name).await {
             Err(Error::Refused(problem)) if problem.code == Code::WorkerNotFound => {
@@ -102,9 +95,6 @@ impl AssignmentStream {
         let mut stream = opened?;
         backoff.opened_at(stream.leader());
         while let Some(task) = stream.next().await? {
-            if self.registration.has_registered_extra_slots() {
-                arrived.notify_one();
-            }
             // This fails only if the worker is being dropped.
             let _ = self.inputs.send(Input::Assigned(Box::new(task))).await;
         }

@@ -1,5 +1,5 @@
 //! One dequeue at a time waits for tasks. Tasks that finish in the meantime are settled by a second
-//! dequeue, which does not wait.
+//! dequeue, which does not wait. One that fetches ahead is alone.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,15 +17,25 @@ pub(super) struct Dequeues {
     pub(super) finished: VecDeque<Settlement>,
     /// The number of tasks that each of the two has asked for, or 0 if it is not in progress.
     requested: [usize; 2],
+    /// The number of those tasks that would wait for a slot.
+    waiting: usize,
+    /// True if the last dequeue has brought tasks, and filled all free slots.
+    pub(super) is_busy: bool,
     /// True if the throttle was at 0 after the last dequeue.
     was_paused: bool,
+    /// Number of dequeues since the last one that has leased or settled a task.
+    idle_rounds: u32,
     turns: usize,
+    /// True if the last dequeue had no free slot, and has brought nothing.
+    keeps_turn: bool,
 }
 
 #[derive(Default)]
 pub(super) struct Dequeued {
     /// The index in `requested`.
     place: usize,
+    /// The number of free slots that it was to fill.
+    pub(super) free: usize,
     pub(super) tasks: Vec<TaskDocument>,
     unsettled: Vec<Settlement>,
     /// Settlements that may have caused a rejection.
@@ -38,18 +48,23 @@ impl Dequeues {
     /// Returns the number of slots that neither hold a task nor are reserved by a dequeue.
     pub(super) fn wanted(&mut self, slots: usize, held: usize) -> usize {
         self.was_paused |= slots == 0;
-        slots.saturating_sub(held + self.requested.iter().sum::<usize>())
+        slots.saturating_sub(held + self.requested.iter().sum::<usize>() - self.waiting)
     }
 
     /// Returns the next dequeue, if one is due.
     pub(super) fn start(
         &mut self,
         worker: &Arc<Worker>,
-        wanted: usize,
-        is_ahead: bool,
+        free: usize,
+        waiting: usize,
     ) -> Option<impl Future<Output = Dequeued> + use<>> {
+        // The first dequeue may wait for long, but the second one is answered soon.
+        let waiting = if self.requested[0] > 0 { 0 } else { waiting };
+        if free + waiting == 0 || self.waiting > 0 || waiting > 0 && self.requested[1] > 0 {
+            return None;
+        }
         let place = self.requested.iter().position(|count| *count == 0);
-        let place = place.filter(|it| wanted > 0 && (*it == 0 || !self.finished.is_empty()))?;
+        let place = place.filter(|it| *it == 0 || !self.finished.is_empty())?;
         let (mut queues, name, lease) = match &worker.registration {
             Some(it) if it.survey.borrow().pull.is_empty() => return None,
             Some(it) => (it.survey.borrow().pull.clone(), Some(it.name.clone()), None),
@@ -57,31 +72,39 @@ impl Dequeues {
         };
         // The tasks of one queue may be the cause of the pauses.
         if std::mem::take(&mut self.was_paused) || worker.takes_turns {
-            self.turns = (self.turns + 1) % queues.len().max(1);
+            self.turns = (self.turns + usize::from(!self.keeps_turn)) % queues.len().max(1);
             queues.rotate_left(self.turns);
         }
         let settle = self.take_settlements();
         // Each remaining settlement keeps its slot, so that a later dequeue sends it.
-        let max = wanted.saturating_sub(self.finished.len()).clamp(1, DEQUEUE_MAX as usize);
-        self.requested[place] = max;
-        let may_wait = place == 0 && self.finished.is_empty() && !is_ahead;
+        let free = free.saturating_sub(self.finished.len()).max(usize::from(waiting == 0));
+        let max = (free + waiting).min(DEQUEUE_MAX as usize);
+        (self.requested[place], self.waiting) = (max, max.saturating_sub(free));
+        let may_wait = place == 0 && self.finished.is_empty() && waiting == 0;
+        self.idle_rounds = if settle.is_empty() { self.idle_rounds.saturating_add(1) } else { 0 };
         let request = DequeueRequest {
             queues,
             max: max as u32,
-            wait_ms: if may_wait { worker.wait_ms() } else { 0 },
+            wait_ms: if may_wait { worker.wait_ms(self.idle_rounds) } else { 0 },
             lease_ms: lease.map(bounded_millis),
             worker: name,
             settle,
-            ahead: worker.fetches_ahead(),
+            waiting: Some(self.waiting as u32).filter(|it| *it > 0),
             ..DequeueRequest::default()
         };
         Some(send(worker.clone(), request, place))
     }
 
-    /// Frees the reserved slots. Returns true if the dequeue has filled them all.
+    /// Frees the reserved slots. Returns true if the dequeue has fetched ahead, and got all its tasks.
     pub(super) fn end(&mut self, dequeued: &mut Dequeued) -> bool {
         self.finished.extend(dequeued.unsettled.drain(..));
-        std::mem::take(&mut self.requested[dequeued.place]) == dequeued.tasks.len()
+        let (max, leased) =
+            (std::mem::take(&mut self.requested[dequeued.place]), dequeued.tasks.len());
+        dequeued.free = max - std::mem::take(&mut self.waiting);
+        self.idle_rounds *= u32::from(leased == 0);
+        self.is_busy = leased >= dequeued.free.max(1);
+        self.keeps_turn = leased + dequeued.free == 0;
+        leased == max && max > dequeued.free
     }
 
     /// Takes as many settlements as fit in a request, and at least one if there is any.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use ferry_api::{Settlement, TaskDocument};
+use ferry_api::{Action, Settlement, TaskDocument};
 use ferry_types::LeaseId;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinSet, yield_now};
@@ -13,7 +13,7 @@ use super::assignment_stream::AssignmentStream;
 use super::dequeues::{Dequeued, Dequeues};
 use super::prefetch::Prefetch;
 use super::settling::unstarted;
-use super::{Event, Outcome, RunningTask, Worker, joined, lease_renewal};
+use super::{Event, Outcome, RunningTask, Worker, bounded_millis, joined, lease_renewal};
 use crate::Error;
 
 /// Number of settled leases to remember: ten times the maximum number of leases of a worker.
@@ -31,6 +31,8 @@ pub(super) struct MainLoop<F> {
     background: JoinSet<Input>,
     dequeues: Dequeues,
     prefetch: Prefetch,
+    /// The finished tasks that occupy a slot until they are settled.
+    keeping_slots: BTreeSet<LeaseId>,
     /// Number of settlements in `requests`.
     settling: usize,
     /// The open and recently settled leases of a registered worker. A new stream starts with all live
@@ -50,8 +52,6 @@ pub(super) enum Input {
     Assigned(Box<TaskDocument>),
     Dequeued(Dequeued),
     Settled(LeaseId, Result<(), Error>),
-    /// The waiting tasks that must not start.
-    Checked(BTreeSet<LeaseId>),
     /// All leases of the worker.
     Drained(Result<Vec<LeaseId>, Error>),
 }
@@ -67,13 +67,14 @@ struct Handled {
 impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
     pub(super) fn new(worker: Worker, handler: Handler<F>) -> Self {
         Self {
+            prefetch: Prefetch::new(worker.prefetch),
             worker: Arc::new(worker),
             handler,
             handlers: JoinSet::new(),
             requests: JoinSet::new(),
             background: JoinSet::new(),
             dequeues: Dequeues::default(),
-            prefetch: Prefetch::default(),
+            keeping_slots: BTreeSet::new(),
             settling: 0,
             known: BTreeSet::new(),
             settled: VecDeque::new(),
@@ -106,14 +107,6 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
         } else if let Some(throttle) = worker.throttle.clone() {
             self.background.spawn(follow(throttle, inputs));
         }
-        if worker.registration.is_none() && worker.fetches_ahead() {
-            tokio::select! {
-                () = &mut stop => return Ok(()),
-                surveyed = worker.update_survey() => surveyed?,
-            }
-            let worker = worker.clone();
-            self.background.spawn(async move { Input::Stop(worker.follow_queues().await) });
-        }
         while self.advance() {
             let due_at = self.prefetch.due_at();
             tokio::select! {
@@ -137,20 +130,26 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
 
     /// Starts the handlers and requests that are due. Returns false if the worker has stopped.
     fn advance(&mut self) -> bool {
-        let (mut wanted, mut ahead) = (0, 0);
+        let (mut free, mut size) = (0, 0);
         if !self.is_stopping() {
             self.serve_waiting();
-            ahead = self.prefetch.size(&self.worker);
             let held = self.handlers.len() + self.settling + self.prefetch.len();
-            wanted = self.dequeues.wanted(self.worker.slots() + ahead, held);
+            free = self.dequeues.wanted(self.worker.slots(), held);
+            if self.dequeues.is_busy && !self.worker.is_throttled() {
+                size = self.prefetch.size();
+            }
         }
-        if !self.prefetch.postpones(wanted, ahead)
+        let may_ask = free > 0 || self.prefetch.may_refill;
+        let waiting = if may_ask { size.saturating_sub(self.prefetch.len()) } else { 0 };
+        let is_postponed = self.prefetch.postpones(size);
+        if !is_postponed
             && self.prefetch.returning.is_empty()
-            && let Some(dequeue) = self.dequeues.start(&self.worker, wanted, ahead > 0)
+            && let Some(dequeue) = self.dequeues.start(&self.worker, free, waiting)
         {
             self.requests.spawn(async { Input::Dequeued(dequeue.await) });
         }
-        while wanted == 0
+        while free + waiting == 0
+            && !is_postponed
             && let Some(settlement) = self.dequeues.finished.pop_front()
         {
             self.settle(settlement);
@@ -166,22 +165,17 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
         match input {
             Input::Changed => {}
             Input::Stop(outcome) => self.stop(outcome),
-            Input::Assigned(task) => self.receive(vec![*task]),
+            Input::Assigned(task) => self.receive(vec![*task], 0),
             Input::Dequeued(mut dequeued) => {
-                self.prefetch.is_busy = self.dequeues.end(&mut dequeued);
+                self.prefetch.may_refill = self.dequeues.end(&mut dequeued);
                 dequeued.rejected.into_iter().for_each(|it| self.settle(it));
                 dequeued.outcome.into_iter().for_each(|it| self.stop(it));
-                self.receive(dequeued.tasks);
+                self.receive(dequeued.tasks, dequeued.free);
             }
             Input::Settled(lease, result) => {
                 self.settling -= 1;
                 self.forget(lease);
                 result.unwrap_or_else(|error| self.stop(Err(error)));
-            }
-            Input::Checked(unwanted) => {
-                self.prefetch.is_checking = false;
-                let unwanted = self.prefetch.take(|lease| unwanted.contains(lease));
-                self.hand_back(unwanted);
             }
             Input::Drained(Ok(leases)) => {
                 self.failed_drains = 0;
@@ -194,50 +188,50 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
         }
     }
 
-    /// Starts, keeps or releases the tasks of a response, except those with a known lease.
-    fn receive(&mut self, tasks: Vec<TaskDocument>) {
+    /// Starts, keeps or releases the tasks of a response, except those with a known lease. `reserved` of
+    /// them have a slot, even if the worker has been throttled since.
+    fn receive(&mut self, tasks: Vec<TaskDocument>, reserved: usize) {
         let leased = tasks.into_iter().filter_map(|task| Some((task.lease.as_ref()?.id, task)));
         if self.is_stopping() {
             return leased.for_each(|it| self.release_if_new(it.0));
         }
-        let tasks: Vec<_> = leased.filter(|it| self.is_new(it.0)).collect();
-        if self.worker.fetches_ahead() {
-            let refused = self.prefetch.admit(tasks, self.free_slots(), &self.worker);
-            self.hand_back(refused);
-        } else {
-            tasks.into_iter().for_each(|(lease, task)| self.start(lease, task));
+        for (position, (lease, task)) in leased.enumerate() {
+            if !self.is_new(lease) {
+                continue;
+            }
+            let has_slot = self.free_slots() > 0 && self.prefetch.len() == 0;
+            if has_slot || position < reserved && self.worker.registration.is_none() {
+                self.start(lease, task, false);
+            } else {
+                self.prefetch.push(lease, task);
+            }
         }
     }
 
-    /// Releases, starts or checks the tasks that were fetched ahead.
+    /// Releases or starts the tasks that were fetched ahead.
     fn serve_waiting(&mut self) {
         let overdue = self.prefetch.take_overdue();
         self.hand_back(overdue);
         while self.free_slots() > 0
             && let Some((lease, task)) = self.prefetch.pop()
         {
-            self.start(lease, task);
-        }
-        if let Some(check) = self.prefetch.begin_check(&self.worker) {
-            self.background.spawn(async { Input::Checked(check.await) });
+            self.start(lease, task, true);
         }
     }
 
-    fn start(&mut self, lease: LeaseId, task: TaskDocument) {
+    fn start(&mut self, lease: LeaseId, task: TaskDocument, has_waited: bool) {
         let (worker, handler) = (self.worker.clone(), self.handler.clone());
-        let registration = worker.registration.as_ref();
-        // The next task could crash the worker before the ack. Without extra slots, the cluster
-        // itself waits for the ack.
-        let has_extra_slots =
-            registration.map_or(worker.fetches_ahead(), |it| it.has_registered_extra_slots());
-        let keeps_slot = has_extra_slots && worker.must_start(&task);
         let silence = lease_renewal::first_report_after(&task);
         self.handlers.spawn(async move {
             let started_at = Instant::now();
             // Spawning copies a future many times, and this one is large.
-            let settlement = Box::pin(worker.handle(task, &*handler)).await;
+            let mut settlement = Box::pin(worker.handle(task, &*handler)).await;
+            let running = started_at.elapsed();
+            if let Some(Settlement { action: Action::Ack(ack), .. }) = &mut settlement {
+                ack.running_ms = has_waited.then(|| bounded_millis(running));
+            }
             // The next handler could block the ack until the time limit is over.
-            let keeps_slot = keeps_slot || silence.is_some_and(|it| started_at.elapsed() > it);
+            let keeps_slot = silence.is_some_and(|it| running > it);
             Handled { lease, started_at, keeps_slot, settlement }
         });
     }
@@ -247,7 +241,7 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
         let mut next = Some(first);
         while let Some(Handled { lease, started_at, keeps_slot, settlement }) = next {
             self.prefetch.note_end(started_at);
-            self.prefetch.keeping_slots.extend(keeps_slot.then_some(lease));
+            self.keeping_slots.extend(keeps_slot.then_some(lease));
             match settlement {
                 Some(it) if keeps_slot || self.worker.registration.is_some() => self.settle(it),
                 Some(it) => self.dequeues.finished.push_back(it),
@@ -291,7 +285,7 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
             return;
         }
         self.error = self.error.take().or(outcome.err());
-        let waiting = self.prefetch.take(|_| true);
+        let waiting = self.prefetch.take();
         self.hand_back(waiting);
         self.drain();
     }
@@ -316,7 +310,7 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
 
     fn forget(&mut self, lease: LeaseId) {
         self.prefetch.returning.remove(&lease);
-        self.prefetch.keeping_slots.remove(&lease);
+        self.keeping_slots.remove(&lease);
         self.settled.push_back(lease);
         if self.settled.len() > SETTLED_MAX
             && let Some(oldest) = self.settled.pop_front()
@@ -326,7 +320,7 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
     }
 
     fn free_slots(&self) -> usize {
-        self.worker.slots().saturating_sub(self.handlers.len() + self.prefetch.keeping_slots.len())
+        self.worker.slots().saturating_sub(self.handlers.len() + self.keeping_slots.len())
     }
 
     fn is_stopping(&self) -> bool {

@@ -46,7 +46,6 @@ use tokio::task::JoinError;
 use crate::call::RUNNING_LEASE;
 use crate::{Client, Error};
 use main_loop::MainLoop;
-use queue_survey::QueueSurvey;
 pub(crate) use registration::Registration;
 
 pub use running_task::RunningTask;
@@ -118,9 +117,7 @@ pub struct Worker {
     registration: Option<Registration>,
     concurrency: usize,
     throttle: Option<watch::Receiver<usize>>,
-    /// A registration replaces these two.
-    prefetch: usize,
-    survey: watch::Sender<QueueSurvey>,
+    prefetch: Option<usize>,
     lease: Option<Duration>,
     wait: Duration,
     until_empty: bool,
@@ -141,8 +138,7 @@ impl Worker {
             registration: None,
             concurrency: 1,
             throttle: None,
-            prefetch: 0,
-            survey: watch::Sender::default(),
+            prefetch: None,
             lease: None,
             wait: Duration::from_secs(3),
             until_empty: false,
@@ -167,9 +163,10 @@ impl Worker {
         Self { registration: Some(Registration::new(name, settings)), ..self }
     }
 
-    pub(crate) fn lane(client: Client, registration: Registration) -> Self {
+    pub(crate) fn lane(client: Client, registration: Registration, prefetch: Option<u32>) -> Self {
         let new = Self::new(client, registration.settings.queues.clone());
-        Self { registration: Some(registration), takes_turns: true, ..new }
+        let prefetch = prefetch.map(|it| it as usize);
+        Self { registration: Some(registration), takes_turns: true, prefetch, ..new }
     }
 
     /// Sets how many handlers run at a time. The default is 1.
@@ -185,11 +182,11 @@ impl Worker {
         Self { throttle: Some(slots), ..self }
     }
 
-    /// Lets a busy worker lease this many more tasks, at most 1,000, which wait up to a second for a
-    /// slot. It does not do so while it is throttled. A registered worker ignores this.
+    /// Sets how many tasks a busy worker fetches ahead, unless it is throttled: 0 to 1,000. By default,
+    /// it fetches up to 200 while its tasks are short.
     #[must_use]
     pub fn prefetch(self, tasks: usize) -> Self {
-        Self { prefetch: tasks.min(ferry_types::limits::TASKS_PER_REQUEST_MAX), ..self }
+        Self { prefetch: Some(tasks), ..self }
     }
 
     /// Sets the duration of the leases. By default, the task or its queue determines it.
@@ -241,6 +238,10 @@ impl Worker {
             (None, Some(throttle)) => self.concurrency.min(*throttle.borrow()),
             (None, None) => self.concurrency,
         }
+    }
+
+    fn is_throttled(&self) -> bool {
+        self.registration.is_none() && self.slots() < self.concurrency
     }
 
     /// Runs the handler for a task. Returns `None` if the lease was lost.

@@ -2,17 +2,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ferry_api::{AssignPolicy, Code, TaskDocument, TaskState};
+use ferry_api::{AssignPolicy, Code, TaskState};
 use ferry_types::{QueueName, TaskId};
 use serde_json::Value;
 use serde_json::value::RawValue;
-use tokio::sync::watch;
 
 use super::{Worker, bounded_millis};
 use crate::Error;
 
 /// Time between surveys of a worker that stops when its queues are empty.
 const INTERVAL_UNTIL_EMPTY: Duration = Duration::from_millis(500);
+/// First wait of such a worker for further tasks.
+const WAIT_FIRST: Duration = Duration::from_millis(8);
 /// Time between surveys of other registered workers. Their surveys detect changed assignment
 /// policies.
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -24,37 +25,10 @@ pub(super) struct QueueSurvey {
     pub(super) pull: Vec<QueueName>,
     /// True if no queue has unfinished tasks.
     pub(super) are_empty: bool,
-    pub(super) max_lost_leases: BTreeMap<QueueName, u32>,
-    time_limits_ms: BTreeMap<QueueName, u64>,
-}
-
-impl QueueSurvey {
-    pub(super) fn time_limit_ms(&self, task: &TaskDocument) -> Option<u64> {
-        task.time_limit_ms.or_else(|| self.time_limits_ms.get(&task.queue).copied())
-    }
+    pub(super) time_limits_ms: BTreeMap<QueueName, u64>,
 }
 
 impl Worker {
-    /// Returns the last survey. A plain worker has one only if it fetches ahead.
-    pub(super) fn survey(&self) -> &watch::Sender<QueueSurvey> {
-        self.registration.as_ref().map_or(&self.survey, |it| &it.survey)
-    }
-
-    /// Surveys the queues of a plain worker, until that succeeds or cannot.
-    pub(super) async fn update_survey(&self) -> Result<(), Error> {
-        let update =
-            || async { self.survey_queues().await.map(|it| _ = self.survey.send_replace(it)) };
-        self.retrying(update).await
-    }
-
-    /// Does so at intervals.
-    pub(super) async fn follow_queues(&self) -> Result<(), Error> {
-        loop {
-            tokio::time::sleep(INTERVAL).await;
-            self.update_survey().await?;
-        }
-    }
-
     /// Requests the state of each queue that this worker serves. A queue that does not exist counts
     /// as the empty queue that its first enqueue would create.
     ///
@@ -79,7 +53,6 @@ impl Worker {
             let has_unknown_work = document.bytes > 0 && has_unknown_states(&json);
             survey.are_empty &= !has_unknown_work;
             unfinished += document.counts.unfinished();
-            survey.max_lost_leases.insert(queue.clone(), document.settings.max_lost_leases);
             survey
                 .time_limits_ms
                 .extend(document.settings.time_limit_ms.map(|limit| (queue.clone(), limit)));
@@ -124,10 +97,13 @@ impl Worker {
         if self.until_empty { INTERVAL_UNTIL_EMPTY } else { INTERVAL }
     }
 
-    /// Returns how long a dequeue waits, in milliseconds. It must not delay the next survey.
-    pub(super) fn wait_ms(&self) -> u64 {
-        let wait = if self.until_empty { self.wait.min(INTERVAL_UNTIL_EMPTY) } else { self.wait };
-        bounded_millis(wait)
+    /// Returns how long a dequeue waits, in milliseconds. It must not delay the next survey, which
+    /// comes sooner while the last task may just have ended.
+    pub(super) fn wait_ms(&self, idle_rounds: u32) -> u64 {
+        let patience = WAIT_FIRST.saturating_mul(2_u32.saturating_pow(idle_rounds));
+        let wait =
+            if self.until_empty { patience.min(INTERVAL_UNTIL_EMPTY) } else { Duration::MAX };
+        bounded_millis(self.wait.min(wait))
     }
 }
 

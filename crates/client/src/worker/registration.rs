@@ -3,7 +3,6 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use ferry_api::{Code, TaskDocument, WorkerSettings};
-use ferry_types::limits::WORKER_SLOTS_MAX;
 use ferry_types::{LeaseId, WorkerName};
 use tokio::sync::watch;
 
@@ -20,8 +19,6 @@ pub(crate) struct Registration {
     pub(crate) settings: WorkerSettings,
     /// Replaces the slots of `settings`, and can change.
     pub(crate) slots: watch::Sender<u32>,
-    /// The number of tasks that may wait for a slot.
-    pub(crate) prefetch: u32,
     /// The slots that the cluster knows, or 0 before the first registration.
     pub(crate) known_slots: watch::Sender<u32>,
     pub(super) survey: watch::Sender<QueueSurvey>,
@@ -32,7 +29,6 @@ impl Registration {
         Self {
             name,
             slots: watch::Sender::new(settings.slots),
-            prefetch: 0,
             known_slots: watch::Sender::new(0),
             survey: watch::Sender::default(),
             settings,
@@ -41,24 +37,8 @@ impl Registration {
 
     /// Returns the time limit of a task, or else that of its queue.
     pub(crate) fn time_limit(&self, task: &TaskDocument) -> Duration {
-        self.survey.borrow().time_limit_ms(task).map_or(Duration::MAX, Duration::from_millis)
-    }
-
-    /// Returns the slots to register for waiting tasks. Assignments would keep them filled.
-    pub(super) fn extra_slots(&self) -> u32 {
-        let spare = WORKER_SLOTS_MAX.saturating_sub(*self.slots.borrow());
-        let has_assignments = self.survey.borrow().pull.len() < self.settings.queues.len();
-        if has_assignments { 0 } else { self.prefetch.min(spare) }
-    }
-
-    /// Returns true if the cluster knows slots for waiting tasks.
-    pub(super) fn has_registered_extra_slots(&self) -> bool {
-        let known_slots = *self.known_slots.borrow();
-        self.prefetch > 0 && known_slots > *self.slots.borrow()
-    }
-
-    fn all_slots(&self) -> u32 {
-        self.extra_slots() + *self.slots.borrow()
+        let of_queue = || self.survey.borrow().time_limits_ms.get(&task.queue).copied();
+        task.time_limit_ms.or_else(of_queue).map_or(Duration::MAX, Duration::from_millis)
     }
 
     /// Returns a third of the session's duration.
@@ -69,7 +49,7 @@ impl Registration {
     /// Sends a heartbeat, and then a change of the slots, unless that would end a drain.
     pub(crate) async fn confirm(&self, client: &Client) -> Result<(), Error> {
         let is_draining = client.heartbeat(&self.name).await?.draining;
-        let has_changed = self.all_slots() != *self.known_slots.borrow();
+        let has_changed = *self.slots.borrow() != *self.known_slots.borrow();
         if has_changed && !is_draining { self.register(client).await } else { Ok(()) }
     }
 
@@ -93,7 +73,8 @@ impl Registration {
     /// Starts a session, or updates the settings of the existing one and ends its drain.
     pub(super) async fn register(&self, client: &Client) -> Result<(), Error> {
         let process = Some(self.settings.process.clone().unwrap_or_else(process));
-        let settings = WorkerSettings { slots: self.all_slots(), process, ..self.settings.clone() };
+        let slots = *self.slots.borrow();
+        let settings = WorkerSettings { slots, process, ..self.settings.clone() };
         client.put_worker(&self.name, &settings).await?;
         self.known_slots.send_replace(settings.slots);
         Ok(())
@@ -133,6 +114,6 @@ fn process() -> String {
     format!("{:x}", RANDOM.hash_one(std::process::id()))
 }
 
-pub(super) fn unless_session_is_over<T: Default>(result: Result<T, Error>) -> Result<T, Error> {
+fn unless_session_is_over<T: Default>(result: Result<T, Error>) -> Result<T, Error> {
     result.or_else(|error| error.has_code(Code::WorkerNotFound).then(T::default).ok_or(error))
 }

@@ -63,7 +63,7 @@ async fn handle(task: RunningTask) -> Outcome {
         }
         _ => "four".to_owned(),
     };
-    Outcome::Done(AckRequest { result: raw_json(&result).ok(), report: None, late: false })
+    Outcome::Done(AckRequest { result: raw_json(&result).ok(), ..AckRequest::default() })
 }
 
 #[tokio::test]

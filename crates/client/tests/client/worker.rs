@@ -77,7 +77,7 @@ async fn tasks_are_settled_with_the_next_dequeue() {
         }
     });
     let handler = |task: RunningTask| async move {
-        Outcome::Done(AckRequest { result: task.payload.clone(), report: None, late: false })
+        Outcome::Done(AckRequest { result: task.payload.clone(), ..AckRequest::default() })
     };
     worker.run(handler, std::future::pending()).await.expect("the queue becomes empty");
     assert_eq!(*settled.lock().expect("no panic"), ["l0.1", "l1.1", "l2.1"]);

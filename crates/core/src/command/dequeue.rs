@@ -31,6 +31,10 @@ pub struct Dequeue {
     /// True if the tasks may wait in the worker. Their time limits begin with `running_ms`.
     #[prost(bool, tag = "9")]
     pub ahead: bool,
+    /// Number of the `max` tasks for which the worker has no free slot. They are leased only while all
+    /// tasks of the dequeue may wait, which then count as `ahead`.
+    #[prost(uint32, tag = "10")]
+    pub waiting: u32,
 }
 
 /// Rules for a task that loses its lease.

@@ -100,6 +100,9 @@ pub struct Ack {
     /// True to complete the task even if the lease has ended. Never set in a transaction.
     #[prost(bool, tag = "2")]
     pub late: bool,
+    /// Time for which the task has run after waiting in its worker. Only for the statistics.
+    #[prost(uint64, optional, tag = "3")]
+    pub running_ms: Option<u64>,
 }
 
 /// Reports a failed attempt.

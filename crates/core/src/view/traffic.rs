@@ -33,6 +33,17 @@ pub struct TrafficBucket {
     pub slots: u64,
     /// Maximum number of tasks that were leased at the same time.
     pub leased: u64,
+    /// True if some of them have waited in their workers.
+    pub has_prefetch: bool,
+}
+
+impl TrafficBucket {
+    /// Returns the number of tasks that ran at the same time. Workers fetch ahead only while all their
+    /// slots are busy, so the service times then show it.
+    pub fn running(&self) -> u64 {
+        let busy = self.services.sum.div_ceil(TrafficView::BUCKET.as_secs() * 1_000);
+        if self.has_prefetch { self.leased.min(busy) } else { self.leased }
+    }
 }
 
 /// Recent traffic of a queue as this node has seen it since it started. Not part of the replicated

@@ -47,7 +47,7 @@ pub(crate) fn signal(bytes: usize) -> Command {
 }
 
 pub(crate) fn ack(leases: &[Lease], bytes: usize) -> Command {
-    settle(leases, &Action::Ack(Ack { result: vec![b'1'; bytes].into(), late: false }))
+    settle(leases, &Action::Ack(Ack { result: vec![b'1'; bytes].into(), ..Ack::default() }))
 }
 
 #[test]

@@ -1,4 +1,4 @@
-use ferry_core::command::Dequeue;
+use ferry_core::command::{Dequeue, UniqueEnd};
 use ferry_core::reply::{Dequeued, Lease};
 use ferry_core::row::TaskRow;
 use ferry_core::{EventName, Rejection, Reply, StateName};
@@ -7,8 +7,18 @@ use super::{Reference, Task, not_found};
 
 impl Reference {
     pub(crate) fn dequeue(&mut self, dequeue: Dequeue) -> Result<Reply, Rejection> {
-        let Dequeue { queues, max, lease_ms, worker, settle, api_key, key_batch, ahead, .. } =
-            dequeue;
+        let Dequeue {
+            queues,
+            max,
+            lease_ms,
+            worker,
+            settle,
+            api_key,
+            key_batch,
+            ahead,
+            waiting,
+            ..
+        } = dequeue;
         for queue in &queues {
             if !self.queues.contains_key(queue) {
                 return Err(not_found(queue));
@@ -18,11 +28,17 @@ impl Reference {
         let has_namesake = worker.is_some() && registration.is_none();
         let (now, settled) = (self.now, self.settle_all(settle));
         let (mut leases, mut bytes, mut not_before_ms) = (Vec::new(), 0, None);
+        let mut all_may_wait = waiting > 0 && !self.gets_assignments(registration);
         'queues: for queue in &queues {
             let mut last = None;
             while leases.len() < max as usize {
                 let requester = self.requester(registration);
-                if !self.has_capacity_for(requester) {
+                let waits = leases.len() as u32 + waiting >= max;
+                let has_room = match waits {
+                    true => all_may_wait && !self.is_draining(registration),
+                    false => self.has_capacity_for(requester),
+                };
+                if !has_room {
                     break 'queues;
                 }
                 let of_key = last.filter(|_| key_batch).and_then(|last| self.next_of_key(last));
@@ -38,6 +54,13 @@ impl Reference {
                     self.update_turns();
                     continue;
                 }
+                if all_may_wait {
+                    self.inherit(next);
+                    all_may_wait = self.may_wait(next);
+                }
+                if waits && !all_may_wait {
+                    break 'queues;
+                }
                 if self.keep_apart(next, registration) {
                     last = None;
                     continue;
@@ -46,7 +69,7 @@ impl Reference {
                 if bytes > 4 * 1_024 * 1_024 && !leases.is_empty() {
                     break 'queues;
                 }
-                leases.push(self.lease(next, lease_ms, worker.clone(), ahead));
+                leases.push(self.lease(next, lease_ms, worker.clone(), ahead || all_may_wait));
                 self.task_mut(next).row.has_namesake = has_namesake;
                 last = Some(next);
                 self.consume_dispatch_budget(next);
@@ -55,6 +78,23 @@ impl Reference {
         }
         let not_before_ms = not_before_ms.filter(|_| leases.is_empty());
         Ok(Reply::Dequeued(Dequeued { settled, leases, not_before_ms }))
+    }
+
+    fn may_wait(&self, id: u64) -> bool {
+        let (task, settings) = (self.task(id), self.settings(id));
+        let options = &task.row.options;
+        let own = options.attempt_limits.as_ref().and_then(|own| own.max_lost_leases);
+        let shares_key =
+            options.key.is_some() && !matches!(settings.key_concurrency, None | Some(1));
+        self.has_no_limit(task)
+            && (settings.rate, settings.key_rate, settings.max_concurrency) == (None, None, None)
+            && !(settings.fair || shares_key)
+            && options.locks.is_empty()
+            && task.row.requirements.is_none()
+            && options.unique.as_ref().is_none_or(|it| it.ends() != UniqueEnd::Start)
+            && task.row.ttl_ends_at_ms.is_none_or(|end| end > self.now + 10_000)
+            && task.row.lost_leases == 0
+            && !(1..=3).contains(&own.unwrap_or(settings.max_lost_leases))
     }
 
     /// Returns the next task of a key if it could be leased without its key.

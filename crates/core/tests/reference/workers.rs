@@ -69,6 +69,16 @@ impl Reference {
         !draining && self.held_by(name).count() < settings.slots as usize
     }
 
+    pub(crate) fn is_draining(&self, name: Option<&str>) -> bool {
+        name.and_then(|name| self.workers.get(name)).is_some_and(|it| it.draining)
+    }
+
+    pub(crate) fn gets_assignments(&self, name: Option<&str>) -> bool {
+        let worker = name.and_then(|name| self.workers.get(name));
+        let mut served = worker.into_iter().flat_map(|it| &it.settings.queues);
+        served.any(|it| self.queues.get(it).is_some_and(|it| it.settings.assign.is_some()))
+    }
+
     /// Checks resources and labels, but not slots.
     pub(crate) fn meets(&self, task: &Task, requester: Requester<'_>) -> bool {
         match requester {

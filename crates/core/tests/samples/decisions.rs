@@ -1,8 +1,8 @@
 //! Samples of what the cluster decides for its clients: suspects, defaults and stored requests.
 
 use ferry_core::command::{
-    Action, Dequeue, Enqueue, Extend, Idempotency, Nack, NewTask, PutQueue, PutSchedule, PutWorker,
-    Settle, Settlement, TaskDefaults, TaskOptions, TaskTypes, Unique,
+    Ack, Action, Dequeue, Enqueue, Extend, Idempotency, Nack, NewTask, PutQueue, PutSchedule,
+    PutWorker, Settle, Settlement, TaskDefaults, TaskOptions, TaskTypes, Unique,
 };
 use ferry_core::rejection::OutOfOrder;
 use ferry_core::reply::{Dequeued, Enqueued, Lease, Refused};
@@ -40,6 +40,8 @@ pub(super) fn check(golden: &mut crate::Golden) {
     let action = Some(Action::Extend(Extend { running_ms: Some(9), ..Extend::default() }));
     let settle = vec![Settlement { action, ..Settlement::default() }];
     let ahead = Dequeue { ahead: true, settle, ..Dequeue::default() };
+    let action = Some(Action::Ack(Ack { running_ms: Some(3), ..Ack::default() }));
+    let ran = Settle { items: vec![Settlement { action, ..Settlement::default() }] };
     let follows = Idempotency { after: vec!["k".into()], ..Idempotency::default() };
     for (name, command, idempotency) in [
         ("command-types", Command::PutQueue(queue), None),
@@ -54,6 +56,8 @@ pub(super) fn check(golden: &mut crate::Golden) {
         ),
         ("command-nack-options", Command::Settle(Settle { items }), None),
         ("command-ahead", Command::Dequeue(ahead), None),
+        ("command-waiting", Command::Dequeue(Dequeue { waiting: 2, ..Dequeue::default() }), None),
+        ("command-ack-running", Command::Settle(ran), None),
     ] {
         let proposals = vec![Proposal { command: Some(command), idempotency, audit: None }];
         golden.check((name, Entry { proposals, ..super::tick().1 }));

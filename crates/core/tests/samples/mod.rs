@@ -178,7 +178,7 @@ fn options() -> TaskOptions {
 }
 
 fn transact() -> Transact {
-    let ack = Ack { result: Bytes::from_static(b"1"), late: false };
+    let ack = Ack { result: Bytes::from_static(b"1"), ..Ack::default() };
     let nack = Nack {
         error: Some("boom".into()),
         delay_ms: Some(31),
@@ -215,7 +215,7 @@ fn dequeue() -> Dequeue {
 
 fn settlements() -> Vec<Settlement> {
     let actions = [
-        Action::Ack(Ack { result: Bytes::from_static(b"1"), late: false }),
+        Action::Ack(Ack { result: Bytes::from_static(b"1"), ..Ack::default() }),
         Action::Nack(Nack {
             error: Some("boom".into()),
             delay_ms: Some(31),

@@ -157,6 +157,7 @@ fn dequeue(words: &mut Words) -> Dequeue {
         settle: settlements(words),
         on_loss: None,
         ahead: words.flag("ahead"),
+        waiting: words.parsed("waiting").unwrap_or(0),
     }
 }
 
@@ -174,7 +175,11 @@ fn settlement(action: &str, lease: &str, words: &mut Words) -> Settlement {
     let action = match action {
         "ack" => {
             let result = words.option("result").map(Bytes::from).unwrap_or_default();
-            Action::Ack(Ack { result, late: words.flag("late") })
+            Action::Ack(Ack {
+                result,
+                late: words.flag("late"),
+                running_ms: words.duration("running"),
+            })
         }
         "nack" => Action::Nack(Nack {
             error: words.option("error"),

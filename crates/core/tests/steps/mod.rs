@@ -329,7 +329,7 @@ fn enqueue() -> impl Strategy<Value = (Enqueue, Vec<usize>)> {
 fn settlement() -> impl Strategy<Value = RandomSettlement> {
     let action = prop_oneof![
         4 => (0..3_usize, prop::bool::weighted(0.3)).prop_map(|(bytes, late)| {
-            Action::Ack(Ack { result: Bytes::from(vec![b'r'; bytes]), late })
+            Action::Ack(Ack { result: Bytes::from(vec![b'r'; bytes]), late, running_ms: None })
         }),
         4 => (
             option::weighted(0.75, error()),

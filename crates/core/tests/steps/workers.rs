@@ -61,17 +61,21 @@ pub(crate) fn name() -> impl Strategy<Value = String> {
 pub(crate) fn dequeue() -> impl Strategy<Value = Dequeue> {
     let caller = (option::of(name()), api_keys::owner());
     let lease_ms = option::of(super::half_seconds(1..12));
-    let parts = (vec(super::queue(), 1..3), 1..5_u32, lease_ms, caller, any::<[bool; 2]>());
-    parts.prop_map(|(queues, max, lease_ms, (worker, api_key), [key_batch, ahead])| Dequeue {
-        queues,
-        max,
-        lease_ms,
-        worker,
-        api_key,
-        settle: Vec::new(),
-        key_batch,
-        on_loss: None,
-        ahead,
+    let sizes = (1..5_u32, prop_oneof![2 => Just(0), 1 => 1..5_u32]);
+    let parts = (vec(super::queue(), 1..3), sizes, lease_ms, caller, any::<[bool; 2]>());
+    parts.prop_map(|(queues, (max, waiting), lease_ms, (worker, api_key), [key_batch, ahead])| {
+        Dequeue {
+            queues,
+            max,
+            lease_ms,
+            worker,
+            api_key,
+            settle: Vec::new(),
+            key_batch,
+            on_loss: None,
+            ahead,
+            waiting,
+        }
     })
 }
 

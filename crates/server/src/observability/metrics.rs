@@ -219,7 +219,8 @@ fn write_protection(out: &mut Scrape, process: &ProcessState, protection: &Prote
 fn write_workers(out: &mut Scrape, services: &Services) {
     let (registered, slots, used) = services.replica.view(|_, machine| {
         machine.workers(None).fold((0, 0, 0), |(workers, slots, used), worker| {
-            (workers + 1, slots + u64::from(worker.settings.slots), used + worker.held.len() as u64)
+            let own = u64::from(worker.settings.slots);
+            (workers + 1, slots + own, used + own.min(worker.held.len() as u64))
         })
     });
     let workers = &services.workers;

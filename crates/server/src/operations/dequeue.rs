@@ -1,6 +1,6 @@
 //! Handles dequeues: settles leases, then leases tasks, or waits until one is ready.
 //!
-//! 1. A dequeue writes to the log only if it settles leases or is likely to get a task.
+//! 1. A dequeue writes to the log only if it settles leases, fetches ahead, or is likely to get a task.
 //! 2. Without settlements, an empty response requires confirmed leadership (G7).
 //! 3. Settlements are applied once. Their outcomes are part of the final response, even if a later
 //!    proposal leases the tasks.
@@ -159,13 +159,15 @@ impl<'a> DequeueOperation<'a> {
         if self.lacks_a_queue() && !self.confirm_leadership().await? {
             return Ok(FindLeader);
         }
-        if self.settled.is_none() && !self.dequeue.settle.is_empty() {
+        let has_no_slot = self.dequeue.waiting >= self.dequeue.max;
+        if has_no_slot || self.settled.is_none() && !self.dequeue.settle.is_empty() {
             let Some(answer) = self.propose().await? else { return Ok(FindLeader) };
             let index = answer.index;
             if let Some(response) = self.response_with_tasks(answer).await? {
                 return Ok(Respond(response));
             }
-            if self.is_wait_over() && !self.has_stored_reply() && !self.has_only_settled {
+            let is_over = self.is_wait_over() && !self.has_stored_reply() && !self.has_only_settled;
+            if has_no_slot || is_over {
                 return Ok(Respond(self.empty_response(index)));
             }
         }

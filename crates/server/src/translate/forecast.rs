@@ -71,13 +71,13 @@ fn predict(
 }
 
 fn bucket(bucket: &TrafficBucket) -> model::Bucket {
-    let TrafficBucket { number, batches, gaps, services, waits, slots, leased } = *bucket;
+    let TrafficBucket { number, batches, gaps, services, waits, slots, .. } = *bucket;
     let observed = model::Observed {
         batches: sums(batches),
         gaps: sums(gaps),
         services: sums(services),
         waits: sums(waits),
-        workers: slots.max(leased),
+        workers: slots.max(bucket.running()),
     };
     model::Bucket { number, observed }
 }

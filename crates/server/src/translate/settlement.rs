@@ -26,6 +26,7 @@ pub(crate) fn dequeue<'a>(
         api_key: String::new(),
         key_batch: dequeue.key_batch,
         ahead: dequeue.ahead,
+        waiting: dequeue.waiting,
         on_loss: dequeue.on_loss.map(|api::OnLoss { yield_after, restart_ttl, stay, .. }| {
             command::OnLoss { yield_after, restart_ttl, stay }
         }),
@@ -88,7 +89,8 @@ fn report(
 }
 
 pub(crate) fn ack(ack: api::AckRequest) -> command::Ack {
-    command::Ack { result: ack.result.map(json_bytes).unwrap_or_default(), late: ack.late }
+    let result = ack.result.map(json_bytes).unwrap_or_default();
+    command::Ack { result, late: ack.late, running_ms: ack.running_ms }
 }
 
 pub(crate) fn nack(nack: api::NackRequest) -> command::Nack {

@@ -190,5 +190,10 @@ fn dequeue() -> Command {
 
 fn ack(task: u64, token: u64, index: u64) -> Settlement {
     let result = Bytes::from(format!("{{\"index\":{index}}}"));
-    Settlement { task, token, action: Some(Action::Ack(Ack { result, late: false })), report: None }
+    Settlement {
+        task,
+        token,
+        action: Some(Action::Ack(Ack { result, ..Ack::default() })),
+        report: None,
+    }
 }

@@ -191,8 +191,7 @@ async fn a_worker_settles_large_results_while_it_waits_for_more_tasks() {
     let handler = |_: RunningTask| async {
         Outcome::Done(AckRequest {
             result: raw_json(&"x".repeat(900_000)).ok(),
-            report: None,
-            late: false,
+            ..AckRequest::default()
         })
     };
     let worker = worker.concurrency(16).wait(Duration::from_secs(60));

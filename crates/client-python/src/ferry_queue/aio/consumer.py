@@ -49,17 +49,17 @@ class Consumer:
         settle: Sequence[bytes] = (),
         on_settled: Callable[[list[dict[str, Any]]], None] = lambda _: None,
         *,
-        ahead: bool = False,
+        waiting: int = 0,
     ) -> list[Lease]:
         """Leases up to `limit` tasks. Waits for the first one, but perhaps not for all of `wait`.
 
         The request first makes the settlements in `settle`. `on_settled` is always called, with the
-        results that are known. With `ahead`, the tasks may wait for a slot.
+        results that are known. The last `waiting` of the tasks have no free slot.
         """
         wait = min(wait, self._wait)
         fields = {"queues": list(queues), "max": limit, "wait_ms": int(wait * 1000), **self._fields}
-        if ahead:
-            fields["ahead"] = True
+        if waiting:
+            fields["waiting"] = waiting
         body = encode(fields)
         if settle:
             body = b'%s,"settle":[%s]}' % (body[:-1], b",".join(settle))

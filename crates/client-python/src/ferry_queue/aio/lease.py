@@ -51,6 +51,8 @@ class Lease:
     # The end of a sentence that says why the work was interrupted, and True for its time limit.
     loss = ""
     is_overdue = False
+    # True if the task was fetched ahead.
+    has_waited = False
     # The end of the time limit by `time.monotonic`, as far as this worker knows it.
     ends_at = math.inf
     _sending: asyncio.Task[None] | None = None

@@ -29,8 +29,6 @@ SETTINGS_INTERVAL = 30.0
 EARLIER_INTERVAL = 0.5
 # Number of them after its last lease, because it may be about to delete its name.
 IDLE_LOOKS_MAX = 10
-# The cluster's limit on the leases of a worker.
-LEASES_MAX = 1_000
 # All workers of a process share this, because a crash ends them all.
 PROCESS = PerProcess(partial(secrets.token_hex, 8))
 
@@ -47,12 +45,12 @@ class Registration:
 
         With `takes_turns`, each dequeue begins with another queue, so that none of them starves.
         """
-        self._takes_turns = takes_turns
+        self.takes_turns = takes_turns
         self._client = client
         self.name = name
         self.settings = settings
-        # The number of tasks that may wait for a slot.
-        self.prefetch = 0
+        # The number of tasks that may wait for a slot, or None to follow their rate.
+        self.prefetch: int | None = 0
         self.is_leaving = False
         # The ids of the leases whose functions have outlasted an earlier run of this worker.
         self.left: list[str] = []
@@ -64,8 +62,6 @@ class Registration:
         self._queues: dict[str, dict[str, Any]] = {}
         self._pull_queues: list[str] = []
         self._settings_read_at = -SETTINGS_INTERVAL
-        # Set by an assignment to a worker with extra slots. Starts the next heartbeat at once.
-        self._assigned = asyncio.Event()
 
     async def register(self) -> None:
         """Starts a session, or continues the current one."""
@@ -86,37 +82,6 @@ class Registration:
     def heartbeat_interval(self) -> float:
         """The seconds between two heartbeats."""
         return float(self.settings["session_ms"] / 1000 * HEARTBEAT_AFTER)
-
-    @property
-    def extra_slots(self) -> int:
-        """The slots to register for waiting tasks. Assignments would keep them filled."""
-        if not self.prefetch or len(self._pull_queues) < len(self.settings["queues"]):
-            return 0
-        return min(self.prefetch, LEASES_MAX - int(self.settings["slots"]))
-
-    @property
-    def has_registered_extra_slots(self) -> bool:
-        """True if the cluster knows slots for waiting tasks."""
-        return bool(self.prefetch and self._known["slots"] > self.settings["slots"])
-
-    @property
-    def has_fatal_losses(self) -> bool:
-        """True if the tasks of one of its queues die with their first lost lease."""
-        return any(it.get("max_lost_leases") == 1 for it in self._queues.values())
-
-    async def startable(self, queues: dict[str, str]) -> set[str]:
-        """Returns the leases without a cancellation, loss, pause or drain, given their queues."""
-        body = {"settle": [{"lease": lease, "action": "extend"} for lease in queues]}
-        items = (await self._client.write("POST", "leases", "settle", body=body)).document
-        if (await self._client.post("workers", self.name, "heartbeat")).document["draining"]:
-            return set()
-        paused = {
-            queue
-            for queue in set(queues.values())
-            if (await self._client.read("queues", queue)).document.get("paused")
-        }
-        held = (it for it in items["settled"] if it["status"] == 200 and not it.get("cancelled"))
-        return {it["lease"] for it in held if queues[it["lease"]] not in paused}
 
     def limit_of(self, task: dict[str, Any], name: str) -> int:
         """Returns a limit of a task, or else that of its queue; 0 if there is none."""
@@ -150,15 +115,13 @@ class Registration:
         """Returns the queues of this worker whose tasks are not assigned but must be dequeued."""
         if time.monotonic() - self._settings_read_at >= SETTINGS_INTERVAL:
             await self._read_policies()
-        if self._takes_turns:
-            self._pull_queues = self._pull_queues[1:] + self._pull_queues[:1]
         return self._pull_queues
 
     async def send_heartbeats(self) -> None:
         """Keeps the session alive until cancelled."""
         was_drained = False
         while True:
-            await self._until_heartbeat()
+            await asyncio.sleep(self.heartbeat_interval)
             try:
                 answer = await self._client.post("workers", self.name, "heartbeat")
                 is_drained = (answer.document or {}).get("draining", False)
@@ -182,29 +145,13 @@ class Registration:
         """Calls `on_assigned` with each task that is assigned to this worker, until cancelled."""
         await self._client.read_streams(partial(self._read_stream, on_assigned))
 
-    async def _until_heartbeat(self) -> None:
-        """Returns early after an assignment, so that the extra slots get no more of them."""
-        assigned = asyncio.ensure_future(self._assigned.wait())
-        try:
-            await asyncio.wait([assigned], timeout=self.heartbeat_interval)
-        finally:
-            assigned.cancel()
-        if self._assigned.is_set():
-            self._assigned.clear()
-            # The policies decide, because a new stream also repeats the leases of dequeues.
-            with contextlib.suppress(FerryError):
-                await self._read_policies()
-
     async def _read_policies(self) -> None:
         queues = self.settings["queues"]
         pull_queues = [queue for queue in queues if await self._policy(queue) == "pull"]
         self._pull_queues, self._settings_read_at = pull_queues, time.monotonic()
 
     def _document(self) -> dict[str, Any]:
-        settings = {**self.settings, "process": PROCESS.get()}
-        if extra := self.extra_slots:
-            settings["slots"] += extra
-        return settings
+        return {**self.settings, "process": PROCESS.get()}
 
     async def _read_stream(
         self, on_assigned: Callable[[dict[str, Any]], None], server: str
@@ -214,8 +161,6 @@ class Registration:
         try:
             async for line in self._client.stream(server, request, SILENCE_MAX):
                 if (task := decode_assignment(line)) is not None:
-                    if self.has_registered_extra_slots:
-                        self._assigned.set()
                     on_assigned(task)
         except RequestRejected as error:
             if error.code != "worker_not_found":

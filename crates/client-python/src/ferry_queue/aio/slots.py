@@ -58,9 +58,7 @@ class Slots:
         self._registration = registration
         # The last end of a task with a lost lease, for which the cluster may hold others back.
         self.loss_ended_at = -math.inf
-        self.prefetch: Prefetch | None = None
-        if registration is not None and registration.prefetch:
-            self.prefetch = Prefetch(registration, self.settlements)
+        self.prefetch = Prefetch(registration.prefetch if registration else 0, self.settlements)
 
     @property
     def size(self) -> int:
@@ -70,7 +68,7 @@ class Slots:
     @property
     def free(self) -> int:
         """Acks that wait for the next dequeue do not count, because it settles them first."""
-        waiting = len(self.prefetch.waiting) if self.prefetch else 0
+        waiting = len(self.prefetch.waiting)
         return self._runner.slots - len(self.running) - len(self.settlements.requests) - waiting
 
     async def until(self, condition: Callable[[], bool], seconds: float | None = None) -> None:
@@ -92,14 +90,12 @@ class Slots:
             if timer is not None:
                 timer.cancel()
 
-    def receive(self, *leases: Lease) -> None:
-        """Starts the tasks of a response, or settles their leases if that is not possible."""
-        new = [lease for lease in leases if self._remember(lease)]
-        free_slots = self.size - len(self.running) - len(self._urgent)
-        if self.prefetch and self.prefetch.is_enabled and not self.prefetch.admit(new, free_slots):
-            return
-        for lease in new:
-            self.accept(lease)
+    def receive(self, leases: list[Lease], free_slots: int) -> None:
+        """Takes the tasks of a response. Those beyond the `free_slots` of its request wait."""
+        for position, lease in enumerate(leases):
+            if self._remember(lease):
+                self.accept(lease, waits=position >= free_slots)
+        self.fill()
 
     def _remember(self, lease: Lease) -> bool:
         """Returns True if the lease is new."""
@@ -113,16 +109,12 @@ class Slots:
             self.seen = dict.fromkeys(recent)
         return True
 
-    def accept(self, lease: Lease) -> None:
-        """Starts a task like `receive`, even if its lease has been seen before."""
+    def accept(self, lease: Lease, *, waits: bool = False) -> None:
+        """Starts a task, or settles its lease if that is not possible."""
         if (outcome := unreadable_outcome(lease.task)) is not None:
             self.settlements.add(lease, outcome)
-        elif (
-            self.prefetch
-            and self.prefetch.is_enabled
-            and self.prefetch.keep(lease, can_start=self._can_start())
-        ):
-            return
+        elif waits:
+            self.prefetch.push(lease)
         elif self._can_start():
             self._start(lease)
         else:
@@ -130,7 +122,7 @@ class Slots:
 
     def fill(self) -> None:
         """Starts the tasks that were fetched ahead, after a slot may have become free."""
-        while self.prefetch and self._can_start() and (lease := self.prefetch.pop()):
+        while self._can_start() and (lease := self.prefetch.pop()):
             self._start(lease)
         self.changed.set()
 
@@ -141,16 +133,15 @@ class Slots:
             end = attempt.end
             if end and end[0] <= deadline(lease, attempt) and not attempt.is_interrupted:
                 outcomes[lease] = end[1]
-        waiting, now = self.prefetch.waiting.copy() if self.prefetch else {}, time.monotonic()
-        outcomes |= {lease: Outcome.unstarted() for lease, due in waiting.items() if due <= now}
+        waiting, now = self.prefetch.waiting.copy(), time.monotonic()
+        outcomes |= {lease: Outcome.unstarted() for lease, due in waiting if due <= now}
         # These need a further request for their reports.
         return {it: end for it, end in outcomes.items() if not (end.is_wait or it.must_read_report)}
 
     def close(self) -> None:
         """Starts no more of the tasks that wait."""
         self.is_closed = True
-        if self.prefetch:
-            self.prefetch.close()
+        self.prefetch.release_all()
 
     def hand_over(self) -> None:
         """Makes functions with durable steps release their jobs between two steps."""
@@ -249,9 +240,9 @@ class Slots:
             timer.cancel()
         lease.is_overdue |= bool(lease.later_limit and ended_at > attempt.ends_at)
         outcome = verdict(lease, attempt, outcome)
-        # A worker that fetches ahead sends the acks itself if it cannot dequeue.
-        if self.prefetch:
-            self.prefetch.note_end(attempt.queued_at)
+        self.prefetch.note_end(attempt.queued_at)
+        if lease.has_waited and outcome.action == "ack":
+            outcome.fields["running_ms"] = int((ended_at - lease.received_at) * 1000)
         may_have_reported = "time_limit_ms" in lease.task["lease"] and (
             time.monotonic() - lease.received_at > min(lease.seconds / 4, REPORT_TIME_MIN)
         )
@@ -259,10 +250,8 @@ class Slots:
             self._urgent.add(request := self.settlements.send(lease, outcome))
             request.add_done_callback(self._on_settled)
         elif lease.is_held:
-            may_wait = self.is_busy and (self.prefetch is not None or self.free > 0)
-            self.settlements.add(lease, outcome, may_wait=may_wait)
-        if not self.prefetch and self.free <= 0:
-            self.settlements.flush()
+            # A busy worker sends the acks itself if it cannot dequeue.
+            self.settlements.add(lease, outcome, may_wait=self.is_busy)
         self.fill()
 
     def _on_settled(self, request: asyncio.Task[None]) -> None:

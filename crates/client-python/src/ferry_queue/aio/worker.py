@@ -20,7 +20,6 @@ from typing import Any
 from ferry_queue.aio.consumer import ANSWER_TIME, WAIT_MAX, Consumer
 from ferry_queue.aio.journal import Journal
 from ferry_queue.aio.keeper import Keeper
-from ferry_queue.aio.prefetch import Prefetch
 from ferry_queue.aio.registration import Registration
 from ferry_queue.aio.slots import Slots
 from ferry_queue.errors import FerryError, RequestRejected
@@ -59,6 +58,7 @@ class Worker:
         self._heartbeats: asyncio.Task[None] | None = None
         # Queues that do not exist, each with the time at which it is tried again.
         self._missing: dict[str, float] = {}
+        self._turns = 0
         self.slots = Slots(runner, journal, registration)
         self._settlements = self.slots.settlements
         self._stopping = asyncio.Event()
@@ -132,18 +132,16 @@ class Worker:
             self._become_idle()
             await asyncio.sleep(RETRY_DELAY)
             return
-        if self.slots.prefetch:
-            room = await self._wait_for_room(self.slots.prefetch)
-        else:
-            await self.slots.until(lambda: self.slots.free > 0)
-            room = self.slots.free
+        free, waiting = await self._wait_for_room()
+        # Each dequeue begins with another queue, so that none of them starves.
+        first = self._turns % len(queues)
+        queues, limit = queues[first:] + queues[:first], free + waiting
         # A dequeue that waits would delay the log of the acks that it carries.
-        limit, wait = min(room, DEQUEUE_MAX), 0.0 if self.slots.is_busy else WAIT_MAX
+        wait = 0.0 if self.slots.is_busy else WAIT_MAX
         acks, on_settled = self._settlements.take()
-        ahead = bool(self.slots.prefetch and self.slots.prefetch.is_enabled)
         try:
             leases = await self._consumer.dequeue(
-                queues, limit, wait, acks, on_settled, ahead=ahead
+                queues, limit, wait, acks, on_settled, waiting=waiting
             )
         except RequestRejected:
             if not acks:
@@ -151,26 +149,35 @@ class Worker:
             # A result may be the cause. The acks are now sent on their own.
             self._become_idle()
             return
-        self.slots.is_busy = len(leases) == limit
-        self.slots.receive(*leases)
+        # A queue keeps its turn while its next task needs a free slot.
+        self._turns += bool(
+            (leases or free) and self._registration and self._registration.takes_turns
+        )
+        self.slots.is_busy = len(leases) >= max(free, 1)
+        self.slots.prefetch.may_refill = len(leases) == limit > free
+        self.slots.receive(leases, free)
         if not self.slots.is_busy:
             self._become_idle()
-        elif len(leases) > 1 and not (self.slots.prefetch and self.slots.prefetch.waiting):
+        elif len(leases) > 1 and not self.slots.prefetch.waiting:
             await self.slots.until(
                 lambda: not any(map(self.slots.running.get, leases)), GATHER_TIME
             )
 
-    async def _wait_for_room(self, prefetch: Prefetch) -> int:
-        """Returns the size of the next dequeue of a worker that fetches ahead."""
-        half = prefetch.size // 2
-        await self.slots.until(lambda: len(prefetch.waiting) <= half, REFILL_TIME)
+    async def _wait_for_room(self) -> tuple[int, int]:
+        """Returns the numbers of tasks that the next dequeue gets for free slots, and to wait."""
+        slots, prefetch = self.slots, self.slots.prefetch
+        rest = prefetch.size // 2 if prefetch.may_refill else 0
+        await slots.until(lambda: len(prefetch.waiting) <= rest, REFILL_TIME)
         while True:
-            room = self.slots.free + (prefetch.size if self.slots.is_busy else 0)
-            if room > 0 and not prefetch.returning:
-                return room
+            free, waiting = max(slots.free, 0), 0
+            if slots.is_busy and (free or prefetch.may_refill):
+                size = min(prefetch.size, DEQUEUE_MAX - slots.size)
+                waiting = max(size - len(prefetch.waiting), 0)
+            if free + waiting and not prefetch.returning:
+                return min(free, DEQUEUE_MAX), waiting
             self._settlements.flush()
-            self.slots.changed.clear()
-            await self.slots.changed.wait()
+            slots.changed.clear()
+            await slots.changed.wait()
 
     def _become_idle(self) -> None:
         self.slots.is_busy = False
@@ -184,7 +191,7 @@ class Worker:
             self._missing[name] = time.monotonic() + RETRY_DELAY
 
     def _on_assigned(self, task: dict[str, Any]) -> None:
-        self.slots.receive(self._consumer.hold(task))
+        self.slots.receive([self._consumer.hold(task)], 1)
 
     async def _finish(self) -> None:
         """Finishes running tasks, or interrupts them when the grace period ends."""

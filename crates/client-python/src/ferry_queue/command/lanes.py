@@ -65,17 +65,6 @@ def batch_sizes(app: App, queues: Sequence[str]) -> list[int]:
     return sizes if len(sizes) == len(tasks) else []
 
 
-def allows_prefetch(app: App, queues: Sequence[str]) -> bool:
-    """Returns False if a task of some queues takes batches, or an early lease can harm its jobs."""
-    return not any(
-        task.batch
-        or task.settings.get("unique_ends") == "start"
-        or task.settings.get("max_lost_leases") == 1
-        for task in app.tasks.values()
-        if task.queue in queues
-    )
-
-
 def name_of(worker: str, queue: str | None) -> str:
     """Returns the name under which a lane is registered."""
     name = f"{worker}.{queue}"
@@ -113,7 +102,8 @@ class Lane:
                     name,
                     settings.slots,
                 )
-        if allows_prefetch(app, settings.queues):
+        # The jobs of a batch wait in their slots instead.
+        if not any(app.tasks[name].queue in settings.queues for name in batches):
             self.registration.prefetch = settings.prefetch
         self._runner = (
             BatchRunner(self.caller, batches, settings.slots, share) if batches else self.caller

@@ -133,7 +133,7 @@ def parser() -> argparse.ArgumentParser:
         "--prefetch",
         type=number(int, 0, SLOTS_MAX),
         metavar="N",
-        help="tasks that may wait for a slot; speeds up short ones without time limit (default: 0)",
+        help="tasks that may wait for a slot (default: up to 200, while tasks are short)",
     )
     add(
         "--queue",

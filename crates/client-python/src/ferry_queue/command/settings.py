@@ -45,4 +45,4 @@ class Settings:
     health: tuple[str, int] | None = None
     max_jobs: float = math.inf
     max_memory: float = math.inf
-    prefetch: int = 0
+    prefetch: int | None = None

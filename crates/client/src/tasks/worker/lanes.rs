@@ -104,8 +104,8 @@ impl Worker {
     }
 
     pub(super) fn lanes(&self) -> Result<Lanes, Error> {
-        if self.prefetch > WORKER_SLOTS_MAX {
-            let rule = format!("must be from 0 to {WORKER_SLOTS_MAX}, not {}", self.prefetch);
+        if let Some(prefetch) = self.prefetch.filter(|it| *it > WORKER_SLOTS_MAX) {
+            let rule = format!("must be from 0 to {WORKER_SLOTS_MAX}, not {prefetch}");
             return Err(invalid("prefetch", rule));
         }
         let sizes = self.sizes();
@@ -163,20 +163,15 @@ impl Worker {
             let digest: String = digest[..5].iter().map(|byte| format!("{byte:02x}")).collect();
             name = format!("{name:.*}.{digest}", WorkerName::BYTES_MAX - 11);
         }
-        let prefetch = if self.allows_prefetch(&settings.queues) { self.prefetch } else { 0 };
         let name = name.parse().map_err(|rule| invalid("the worker", rule))?;
-        let mut registration = Registration::new(name, settings);
-        registration.prefetch = prefetch;
-        Ok(registration)
+        Ok(Registration::new(name, settings))
     }
 
-    /// Returns false if a task of some queues takes batches, or an early lease can harm its jobs.
-    fn allows_prefetch(&self, queues: &[QueueName]) -> bool {
+    /// Returns the `prefetch` for some queues. The jobs of a batch wait in their slots instead.
+    pub(super) fn prefetch_of(&self, queues: &[QueueName]) -> Option<u32> {
         let declared = &self.app.declared;
-        !declared.tasks.iter().any(|(name, task)| {
-            let fields = declared.defaults.clone().with(&task.options).fields;
-            let must_not_wait = fields["unique_ends"] == "start" || fields["max_lost_leases"] == 1;
-            (task.batch.is_some() || must_not_wait) && queues.contains(&declared.queue_of(name))
-        })
+        let mut batches = declared.tasks.iter().filter(|(_, task)| task.batch.is_some());
+        let has_batches = batches.any(|(name, _)| queues.contains(&declared.queue_of(name)));
+        if has_batches { Some(0) } else { self.prefetch }
     }
 }

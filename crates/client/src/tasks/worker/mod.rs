@@ -29,7 +29,7 @@ pub struct Worker {
     settings: WorkerSettings,
     queues: Vec<String>,
     queue_slots: BTreeMap<String, u32>,
-    prefetch: u32,
+    prefetch: Option<u32>,
     grace: Duration,
     deploy_wait: Duration,
     declare: Declare,
@@ -51,7 +51,7 @@ impl App {
             settings: WorkerSettings { slots: 10, ..WorkerSettings::default() },
             queues: Vec::new(),
             queue_slots: BTreeMap::new(),
-            prefetch: 0,
+            prefetch: None,
             grace: Duration::from_secs(25),
             deploy_wait: Duration::from_secs(3_600),
             declare: Declare::default(),
@@ -76,10 +76,10 @@ impl Worker {
         self
     }
 
-    /// Sets the number of jobs that may wait for a slot, up to 1,000, which speeds up short jobs.
-    /// Jobs with a time limit never wait. Default: 0.
+    /// Sets the number of jobs that may wait for a slot: 0 to 1,000. Default: up to 200, while jobs
+    /// are short.
     pub fn prefetch(mut self, jobs: u32) -> Self {
-        self.prefetch = jobs;
+        self.prefetch = Some(jobs);
         self
     }
 

@@ -151,7 +151,8 @@ impl Worker {
             helpers.spawn(self.handle().follow(client.clone(), key.clone(), lane.clone()));
             let attempts = Arc::new(Attempts::new(self, journal.clone(), lane, phase.subscribe()));
             let journal = journal.clone();
-            let worker = worker::Worker::lane(client.clone(), lane.clone())
+            let prefetch = self.prefetch_of(&lane.settings.queues);
+            let worker = worker::Worker::lane(client.clone(), lane.clone(), prefetch)
                 .listener(move |event| journal.note(&event));
             running.spawn(worker.run(
                 move |task| attempts.clone().run(task),

@@ -37,7 +37,7 @@ impl ApplyContext<'_> {
     }
 
     /// Adds a new lease to the statistics.
-    pub(crate) fn count_lease(&mut self, task: &PickupSample, worker: Option<&str>) {
+    pub(crate) fn count_lease(&mut self, task: &PickupSample, worker: Option<&str>, waits: bool) {
         let (now, queue) = (self.machine.now(), task.queue);
         let queues = &self.machine.queues;
         let leased = queues.any(queue).leased();
@@ -45,6 +45,9 @@ impl ApplyContext<'_> {
         let slots = |name: &str| registered(name).map_or(1, |worker| worker.settings.slots.into());
         let stats = self.machine.stats.entry(queue).or_insert_with(|| QueueStats::new(now));
         stats.traffic.record_pickup(now, task.due, worker, slots, leased);
+        if waits {
+            stats.traffic.record_prefetch(now);
+        }
         if let Some(due) = task.due {
             let waited_ms = now.as_millis().saturating_sub(due.as_millis());
             let wait = QueueTotals { waits: 1, waited_ms, ..QueueTotals::default() };

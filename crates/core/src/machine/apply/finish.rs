@@ -22,8 +22,8 @@ impl ApplyContext<'_> {
         &queue.expect("the caller has checked that the queue is not deleted").settings
     }
 
-    pub(super) fn succeed(&mut self, id: TaskId, token: LeaseToken) {
-        self.note_completion(id);
+    pub(super) fn succeed(&mut self, id: TaskId, token: LeaseToken, running_ms: Option<u64>) {
+        self.note_completion(id, running_ms.unwrap_or(u64::MAX));
         self.finish(id, EventName::Acked, |finished_at, kept_until| TaskState::Succeeded {
             token,
             finished_at,
@@ -32,11 +32,13 @@ impl ApplyContext<'_> {
     }
 
     /// Counts a success. Reports to the leader how long a registered worker took, if the task has a type.
-    fn note_completion(&mut self, id: TaskId) {
+    fn note_completion(&mut self, id: TaskId, running_ms: u64) {
         let (now, workers) = (self.machine.now(), &self.machine.queues.workers);
         let task = self.machine.tasks.get(id).expect("the caller has checked that the task exists");
-        let started_at = task.last_lease().map(|lease| lease.started_at());
-        let success = |ran_ms| TypeCount::Succeeded { ran_ms };
+        let earliest = Timestamp::from_millis(now.as_millis().saturating_sub(running_ms));
+        let started_at = task.last_lease().map(|lease| lease.started_at().max(earliest));
+        let success =
+            |ms: Option<u64>| TypeCount::Succeeded { ran_ms: ms.map(|it| it.min(running_ms)) };
         Self::count_attempt(&mut self.machine.types, self.undo_log.as_mut(), now, task, success);
         let worker = workers.session_of(task).and_then(|session| workers.get(session));
         if let (Some(worker), Some(task_type), Some(start)) = (worker, task.task_type(), started_at)

@@ -25,6 +25,8 @@ pub(crate) struct Particulars<'a> {
     pub(crate) is_fatal: bool,
     /// The token with which it succeeds.
     pub(crate) token: Option<LeaseToken>,
+    /// The time for which it has run, if that is less than the age of the lease.
+    pub(crate) running_ms: Option<u64>,
 }
 
 impl Particulars<'_> {
@@ -42,10 +44,12 @@ impl ApplyContext<'_> {
         particulars: Particulars<'_>,
         note: impl FnOnce(&mut Task),
     ) -> StateName {
-        let Particulars { delay_ms, error, event, is_fatal, token } = particulars;
+        let Particulars { delay_ms, error, event, is_fatal, token, running_ms } = particulars;
         let (rule, event) = (reason.rule(), event.unwrap_or(EventName::Released));
         if rule.next == NextState::Finished {
-            return self.finish_lease(id, token);
+            let Some(token) = token else { return self.finish_cancelled_lease(id) };
+            self.succeed(id, token, running_ms);
+            return StateName::Succeeded;
         }
         if rule.refunds_tokens {
             self.refund_tokens(id);
@@ -149,11 +153,7 @@ impl ApplyContext<'_> {
         }
     }
 
-    fn finish_lease(&mut self, id: TaskId, token: Option<LeaseToken>) -> StateName {
-        if let Some(token) = token {
-            self.succeed(id, token);
-            return StateName::Succeeded;
-        }
+    fn finish_cancelled_lease(&mut self, id: TaskId) -> StateName {
         self.change_task(id, EventName::Released, Task::end_cancelled_lease);
         self.handle_cancellation(id);
         self.evict_oldest_tasks();

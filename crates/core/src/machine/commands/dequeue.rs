@@ -16,13 +16,13 @@ use crate::{Feature, Rejection, reply};
 
 impl ApplyContext<'_> {
     /// Settles leases, then leases ready tasks from the queues in the given order (I6). A
-    /// registered worker gets no more tasks than it has capacity for.
+    /// registered worker gets no more tasks than it has capacity for, except those that may wait.
     ///
     /// The dequeue ends at the first task that would make the reply too large, so that no smaller
     /// task overtakes it, and when its steps are used up (I11). A single task may have any size.
     pub(crate) fn dequeue(&mut self, command: Dequeue) -> Result<Dequeued, Rejection> {
-        let Dequeue { queues, max, lease_ms, worker, settle, api_key, key_batch, on_loss, ahead } =
-            command;
+        let Dequeue { max, waiting, lease_ms, key_batch, on_loss, ahead, .. } = command;
+        let Dequeue { queues, worker, settle, api_key, .. } = command;
         let names = queues.iter().map(String::as_str);
         let worker = worker.as_deref();
         let has_namesake = worker.is_some_and(|it| self.machine.is_namesake(it, &api_key, names));
@@ -38,11 +38,18 @@ impl ApplyContext<'_> {
         self.begin_part();
         let mut effort = Effort::new(LINES_PER_DEQUEUE_MAX);
         let (mut leases, mut bytes, mut blocked) = (Vec::new(), 0, Admission::Blocked);
+        let mut all_may_wait = waiting > 0 && !self.machine.gets_assignments(registration);
         'queues: for queue in queues {
             let mut last = None;
             while leases.len() < max.min(DEQUEUE_MAX) as usize {
                 let is_spent = !leases.is_empty() && !self.has_steps_left();
-                if is_spent || !self.machine.requester(registration).has_capacity() {
+                let waits = leases.len() >= max.saturating_sub(waiting) as usize;
+                let requester = self.machine.requester(registration);
+                let has_room = match waits {
+                    true => all_may_wait && requester.may_hold_more(),
+                    false => requester.has_capacity(),
+                };
+                if is_spent || !has_room {
                     break 'queues;
                 }
                 let of_key = last.filter(|_| key_batch).and_then(|last| self.next_of_key(last));
@@ -55,6 +62,13 @@ impl ApplyContext<'_> {
                         break;
                     }
                 };
+                if all_may_wait {
+                    self.inherit(id);
+                    all_may_wait = self.machine.may_wait(id);
+                }
+                if waits && !all_may_wait {
+                    break 'queues;
+                }
                 if self.keep_apart(id, registration) {
                     if !self.has_steps_left() {
                         break 'queues;
@@ -66,7 +80,8 @@ impl ApplyContext<'_> {
                 if bytes > DEQUEUE_BYTES_MAX && !leases.is_empty() {
                     break 'queues;
                 }
-                leases.push(self.lease(id, lease_ms, worker, has_namesake, on_loss, ahead));
+                let may_wait = ahead || all_may_wait;
+                leases.push(self.lease(id, lease_ms, worker, has_namesake, on_loss, may_wait));
                 last = Some(id);
             }
         }
@@ -195,7 +210,7 @@ impl ApplyContext<'_> {
         if has_key_rate {
             self.change_key_tokens(id, |tokens, rate| tokens.consume(rate, started_at));
         }
-        self.count_lease(&sample, worker);
+        self.count_lease(&sample, worker, may_wait);
         reply::Lease {
             task: id.get(),
             token: token.get(),

@@ -161,7 +161,8 @@ impl ApplyContext<'_> {
                 (attempt, self.late_token(lease))
             }
         };
-        let particulars = Particulars { token: Some(token), ..Particulars::default() };
+        let (token, running_ms) = (Some(token), ack.running_ms);
+        let particulars = Particulars { token, running_ms, ..Particulars::default() };
         self.end_lease(id, LeaseEnd::Succeeded, particulars, |_| {});
         if !ack.result.is_empty() {
             self.changes.results.push((id, ack.result));
@@ -208,7 +209,7 @@ impl ApplyContext<'_> {
             error: nack.short_error(),
             event: Some(event),
             is_fatal: nack.dead,
-            token: None,
+            ..Particulars::default()
         };
         let started_at = task.last_lease().map(|lease| lease.started_at());
         self.count(task.queue, Count::Nacked { started_at });

@@ -233,7 +233,7 @@ impl Limits {
         self.group(ScopePart::Queue, queue).into_iter().flat_map(Group::values)
     }
 
-    fn applicable<'a: 'b, 'b>(
+    pub(crate) fn applicable<'a: 'b, 'b>(
         &'a self,
         queue: &'b str,
         task: &'b Task,

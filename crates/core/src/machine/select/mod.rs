@@ -5,6 +5,7 @@ mod candidates;
 mod crowded;
 mod merged;
 mod next_task;
+mod prefetch;
 mod reservations;
 
 pub(crate) use next_task::Effort;

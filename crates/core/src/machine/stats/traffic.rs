@@ -83,6 +83,11 @@ impl Traffic {
         bucket.leased = bucket.leased.max(leased);
     }
 
+    /// Records that a leased task waits in its worker.
+    pub(crate) fn record_prefetch(&mut self, now: Timestamp) {
+        self.bucket(now).has_prefetch = true;
+    }
+
     /// Returns the traffic as input for a forecast at `now`.
     pub(crate) fn view(&self, now: Timestamp) -> TrafficView {
         let oldest = (number(now) + 1).saturating_sub(TrafficView::WINDOW);
@@ -93,7 +98,7 @@ impl Traffic {
             buckets: self.buckets.iter().copied().collect(),
             began_at: self.began_at,
             last_arrival_at: self.last_arrival_at,
-            workers: recent.map(|bucket| bucket.leased).fold(slots, u64::max),
+            workers: recent.map(TrafficBucket::running).fold(slots, u64::max),
         }
     }
 

@@ -165,6 +165,11 @@ impl Task {
         self.lost_leases() >= SUSPECT_LOSSES || self.dies_within(2, max_of_queue)
     }
 
+    /// Returns true if it has lost no lease, and one loss would not make it a suspect.
+    pub(crate) fn can_spare_a_lease(&self, settings: &QueueSettings) -> bool {
+        self.lost_leases() == 0 && !self.dies_within(3, settings.max_lost_leases)
+    }
+
     fn dies_within(&self, losses: u32, max_of_queue: u32) -> bool {
         let own = self.attempt_limits().and_then(|limits| limits.max_lost_leases);
         let max = own.unwrap_or(max_of_queue);

@@ -1,3 +1,5 @@
+use ferry_types::limits::WORKER_SLOTS_MAX;
+
 use super::worker::Worker;
 use crate::command::Requirements;
 
@@ -18,6 +20,14 @@ impl Requester<'_> {
         match self {
             Self::Unregistered | Self::AnyWorker => true,
             Self::Registered(worker) => worker.free_slots() > 0,
+        }
+    }
+
+    /// Returns true if the worker may get a task for which it has no free slot.
+    pub(crate) fn may_hold_more(self) -> bool {
+        match self {
+            Self::Unregistered | Self::AnyWorker => true,
+            Self::Registered(it) => !it.draining && it.held().len() < WORKER_SLOTS_MAX as usize,
         }
     }
 

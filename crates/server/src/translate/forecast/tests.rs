@@ -88,7 +88,7 @@ impl Load {
                     break;
                 }
                 self.busy.pop();
-                let action = Some(Action::Ack(Ack { result: Bytes::new(), late: false }));
+                let action = Some(Action::Ack(Ack { result: Bytes::new(), ..Ack::default() }));
                 self.dequeue(at, worker, vec![Settlement { task, token, action, report: None }]);
             }
             let tasks = vec![NewTask { payload: Bytes::from_static(b"1"), ..NewTask::default() }];
