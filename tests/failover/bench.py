@@ -20,7 +20,7 @@ from statistics import median
 import httpx
 
 from applications import KINDS, LEASE, Application, lose_leader
-from cluster import wait_until
+from cluster import binary, wait_until
 from machines import Machines
 from nodes import Nodes, noise, slow_disks
 from overload import Load
@@ -93,6 +93,13 @@ def busy_loops(count, seconds):
 def busy(seconds=600):
     with Nodes() as nodes, counting_elections(nodes) as leader, busy_loops(40, seconds):
         write_and_read(nodes, leader, seconds)
+
+
+def full(seconds=600):
+    """64 producers and 64 workers that never pause, beside 100,000 waiting tasks."""
+    with Nodes() as nodes, counting_elections(nodes) as leader:
+        load = ["backlog", "--waiting=100000", "--concurrency=64", f"--seconds={seconds}"]
+        subprocess.run([binary(), "bench", *load, f"--server={nodes.url(leader)}"], check=True)
 
 
 def overload(seconds=600, loops=0):
@@ -208,7 +215,7 @@ def slow_restore(tasks=2_000_000, seconds=120):
 BENCHMARKS = {
     **{it: partial(pauses, it) for it in ("frozen", "dropped")},
     **{f"{it}ms": partial(distance, it / 1000) for it in (40, 150)},
-    **{it.__name__: it for it in (overload, busy, disks, idle)},
+    **{it.__name__: it for it in (full, overload, busy, disks, idle)},
     "return": returns,
     "restore": slow_restore,
 }
