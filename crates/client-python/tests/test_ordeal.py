@@ -53,7 +53,7 @@ def test_each_task_ends_once(own_cluster, name, monkeypatch, tmp_path, mode):
         process.stop()
 
     tasks, calls = all_tasks(cluster, name), Counter(map(int, file.read_text().split()))
-    assert sum(task.get("lost_leases", 0) for task in tasks) <= KILLS * SLOTS
+    assert max(task.get("lost_leases", 0) for task in tasks) <= KILLS
     for number, task in enumerate(tasks):
         fate, lost = shop.fate(number), task.get("lost_leases", 0)
         assert abs(calls[number] - CALLS[fate]) <= lost, task

@@ -104,7 +104,8 @@ def test_a_failed_attempt_frees_its_variables(project, mode):
     with project.worker("--mode", mode):
         for name in ["fail", "afail"] * 3:
             project.enqueue(name)
-        assert project.enqueue("count").result(TIMEOUT) == 0
+        # An exception lives until its nack is stored.
+        wait_until(lambda: project.enqueue("count").result(TIMEOUT) == 0, "the variables are freed")
 
 
 def test_a_stopped_worker_leaves_no_thread_or_program_running(project):

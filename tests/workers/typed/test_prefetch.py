@@ -1,7 +1,10 @@
 """Workers that fetch ahead."""
 
+import contextlib
 import random
 import re
+import socket
+import threading
 from itertools import pairwise
 
 import httpx
@@ -54,6 +57,49 @@ def test_jobs_behind_a_slow_one_return_once_and_a_cancelled_one_never_starts(que
     queue.gate.touch()
     assert [queue.until(task, "succeeded")["attempt"] for task in tasks] == [1, 1]
     assert started(queue)[1:] == [slow, *tasks]
+
+
+@contextlib.contextmanager
+def holding_responses(url, gate):
+    """Yields the URL of a proxy, in which the responses with waiting jobs wait for an event."""
+
+    def copy(source, target, is_held):
+        with contextlib.suppress(OSError), source:
+            while data := source.recv(1 << 16):
+                if b'"waiting":' in data:
+                    is_held.set()
+                elif is_held.is_set() and data.startswith(b"HTTP"):
+                    gate.wait()
+                target.sendall(data)
+
+    def accept():
+        with contextlib.suppress(OSError):
+            while client := listener.accept()[0]:
+                node = socket.create_connection(("127.0.0.1", httpx.URL(url).port))
+                is_held = threading.Event()
+                for ends in ((client, node), (node, client)):
+                    threading.Thread(target=copy, args=(*ends, is_held), daemon=True).start()
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=accept, daemon=True).start()
+        yield f"http://127.0.0.1:{listener.getsockname()[1]}"
+        listener.shutdown(socket.SHUT_RDWR)
+
+
+@only_pull
+def test_the_wait_includes_the_time_of_a_late_response(queue):
+    make_busy(queue)
+    first, *tasks = (queue.enqueue("echo", number) for number in range(4))
+    with holding_responses(queue.cluster.url(1), gate := threading.Event()) as url:
+        queue.start_worker(slots=1, PREFETCH=5, FERRY_SERVER=url)
+        until_fetched(queue, tasks[-1])
+        queue.request("POST", f"/v1/queues/{queue.name}/pause")
+        # No worker serves this job, so it shows when the longest wait is over.
+        queue.until(queue.enqueue("echo", 0, queue=queue.side, ttl_ms=500), "expired")
+        gate.set()
+        wait_until(lambda: queue.counts()["leased"] == 0, "all leases have ended")
+    assert started(queue)[1:] == [first]
+    assert_returned(queue, tasks)
 
 
 @only_pull

@@ -94,6 +94,7 @@ export class Dequeues {
     const fields = { queues, max, wait_ms: waitMs, worker: this.#registration.name, ...(waiting > 0 && { waiting }) };
     let body = JSON.stringify(fields satisfies Api["DequeueFromRequest"]);
     if (acks.length > 0) body = withField(body, "settle", `[${acks.map((ack) => ack.item).join(",")}]`);
+    const sentAt = performance.now();
     let response: Api["DequeueResponse"] = { tasks: [] };
     try {
       response = await sender.send({
@@ -114,7 +115,7 @@ export class Dequeues {
     // A queue keeps its turn while its next job needs a free slot.
     if (leased + free > 0) this.#turn += 1;
     this.#setBusy(leased >= Math.max(free, 1));
-    this.#slots.prefetch.mayRefill = leased === max && waiting > 0;
+    this.#slots.prefetch.noteDequeue(sentAt, leased === max && waiting > 0);
     this.#slots.receive(response.tasks as LeasedTask[], free);
   }
 

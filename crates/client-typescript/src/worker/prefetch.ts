@@ -23,6 +23,9 @@ export class Prefetch {
   readonly #waiting: { task: LeasedTask; deadline: number }[] = [];
   /** The starts of the jobs that ended last. */
   readonly #recent: number[] = [];
+  /** The time at which the last dequeue was sent, and true if its jobs had little time left to wait. */
+  #sentAt = 0;
+  #isSlow = false;
   #fixed: number | undefined;
   #timer: NodeJS.Timeout | undefined;
   #dueAt = Infinity;
@@ -42,12 +45,19 @@ export class Prefetch {
   get size(): number {
     const oldest = performance.now() - RATE_PERIOD_MS;
     while ((this.#recent[0] ?? Infinity) < oldest) this.#recent.shift();
-    return this.#fixed ?? this.#recent.length;
+    return this.#fixed ?? (this.#isSlow ? 0 : this.#recent.length);
+  }
+
+  /** The wait of its jobs begins at `sentAt`, because a response can be late. */
+  noteDequeue(sentAt: number, mayRefill: boolean): void {
+    this.#sentAt = sentAt;
+    this.#isSlow = performance.now() - sentAt > WAIT_MAX_MS / 2;
+    this.mayRefill = mayRefill;
   }
 
   push(task: LeasedTask): void {
     const leaseMs = Date.parse(task.lease.expires_at) - Date.parse(task.started_at ?? "") || Infinity;
-    const deadline = performance.now() + Math.min(WAIT_MAX_MS, leaseMs / 4);
+    const deadline = this.#sentAt + Math.min(WAIT_MAX_MS, leaseMs / 4);
     this.#waiting.push({ task, deadline });
     this.#schedule(deadline);
   }

@@ -50,7 +50,8 @@ pub(super) enum Input {
     Changed,
     Stop(Result<(), Error>),
     Assigned(Box<TaskDocument>),
-    Dequeued(Dequeued),
+    /// With the time of its request.
+    Dequeued(Dequeued, Instant),
     Settled(LeaseId, Result<(), Error>),
     /// All leases of the worker.
     Drained(Result<Vec<LeaseId>, Error>),
@@ -146,7 +147,8 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
             && self.prefetch.returning.is_empty()
             && let Some(dequeue) = self.dequeues.start(&self.worker, free, waiting)
         {
-            self.requests.spawn(async { Input::Dequeued(dequeue.await) });
+            let sent_at = Instant::now();
+            self.requests.spawn(async move { Input::Dequeued(dequeue.await, sent_at) });
         }
         while free + waiting == 0
             && !is_postponed
@@ -165,12 +167,12 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
         match input {
             Input::Changed => {}
             Input::Stop(outcome) => self.stop(outcome),
-            Input::Assigned(task) => self.receive(vec![*task], 0),
-            Input::Dequeued(mut dequeued) => {
-                self.prefetch.may_refill = self.dequeues.end(&mut dequeued);
+            Input::Assigned(task) => self.receive(vec![*task], 1, Instant::now()),
+            Input::Dequeued(mut dequeued, sent_at) => {
+                self.prefetch.note_dequeue(sent_at, self.dequeues.end(&mut dequeued));
                 dequeued.rejected.into_iter().for_each(|it| self.settle(it));
                 dequeued.outcome.into_iter().for_each(|it| self.stop(it));
-                self.receive(dequeued.tasks, dequeued.free);
+                self.receive(dequeued.tasks, dequeued.free, sent_at);
             }
             Input::Settled(lease, result) => {
                 self.settling -= 1;
@@ -188,9 +190,9 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
         }
     }
 
-    /// Starts, keeps or releases the tasks of a response, except those with a known lease. `reserved` of
-    /// them have a slot, even if the worker has been throttled since.
-    fn receive(&mut self, tasks: Vec<TaskDocument>, reserved: usize) {
+    /// Starts, keeps or releases the tasks of a response, except those with a known lease. Those beyond
+    /// the `free` slots have waited since `sent_at`, because a response can be late.
+    fn receive(&mut self, tasks: Vec<TaskDocument>, free: usize, sent_at: Instant) {
         let leased = tasks.into_iter().filter_map(|task| Some((task.lease.as_ref()?.id, task)));
         if self.is_stopping() {
             return leased.for_each(|it| self.release_if_new(it.0));
@@ -199,11 +201,15 @@ impl<F: Future<Output = Outcome> + Send + 'static> MainLoop<F> {
             if !self.is_new(lease) {
                 continue;
             }
-            let has_slot = self.free_slots() > 0 && self.prefetch.len() == 0;
-            if has_slot || position < reserved && self.worker.registration.is_none() {
+            // A dequeue keeps its slots, even if the worker has been throttled since.
+            let has_slot = self.worker.registration.is_none()
+                || self.free_slots() > 0 && self.prefetch.len() == 0;
+            if position >= free {
+                self.prefetch.push(lease, task, sent_at);
+            } else if has_slot {
                 self.start(lease, task, false);
             } else {
-                self.prefetch.push(lease, task);
+                self.prefetch.push(lease, task, Instant::now());
             }
         }
     }

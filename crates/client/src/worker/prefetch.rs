@@ -30,6 +30,8 @@ pub(super) struct Prefetch {
     pub(super) returning: BTreeSet<LeaseId>,
     /// True if the last dequeue has brought all the waiting tasks that it asked for.
     pub(super) may_refill: bool,
+    /// True if it took so long that its tasks had little time left to wait.
+    is_slow: bool,
     max: usize,
     /// True while the number that the application has chosen applies, whatever the rate.
     is_fixed: bool,
@@ -51,7 +53,12 @@ impl Prefetch {
     pub(super) fn size(&mut self) -> usize {
         let now = Instant::now();
         while self.recent.pop_front_if(|start| now - *start > RATE_PERIOD).is_some() {}
-        if self.is_fixed { self.max } else { self.recent.len() }
+        let rate = if self.is_slow { 0 } else { self.recent.len() };
+        if self.is_fixed { self.max } else { rate }
+    }
+
+    pub(super) fn note_dequeue(&mut self, sent_at: Instant, may_refill: bool) {
+        (self.is_slow, self.may_refill) = (sent_at.elapsed() > WAIT_MAX / 2, may_refill);
     }
 
     /// Returns true if a dequeue should wait, so that more tasks share its log entry.
@@ -62,8 +69,8 @@ impl Prefetch {
         self.refill_at.is_some()
     }
 
-    pub(super) fn push(&mut self, lease: LeaseId, task: TaskDocument) {
-        self.deadlines.push_back(Instant::now() + WAIT_MAX.min(lease_duration(&task) / 4));
+    pub(super) fn push(&mut self, lease: LeaseId, task: TaskDocument, since: Instant) {
+        self.deadlines.push_back(since + WAIT_MAX.min(lease_duration(&task) / 4));
         self.waiting.push_back((lease, task));
     }
 

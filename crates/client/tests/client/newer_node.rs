@@ -37,7 +37,7 @@ fn client(server: &FakeServer) -> Client {
 }
 
 fn worker(server: &FakeServer) -> Worker {
-    Worker::new(client(server), vec!["mail".parse().expect("valid")])
+    Worker::new(client(server), vec!["mail".parse().expect("valid")]).prefetch(0)
 }
 
 fn count(server: &FakeServer, line: &str) -> usize {

@@ -17,7 +17,7 @@ pub(crate) fn client(server: &FakeServer) -> Client {
 
 pub(crate) fn worker(server: &FakeServer) -> Worker {
     let queues = vec!["mail".parse().expect("valid")];
-    Worker::new(client(server), queues).wait(Duration::from_millis(20))
+    Worker::new(client(server), queues).prefetch(0).wait(Duration::from_millis(20))
 }
 
 /// Returns a leased task with this lease duration.

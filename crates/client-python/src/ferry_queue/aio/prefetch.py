@@ -35,6 +35,8 @@ class Prefetch:
         self.returning = 0
         # True if the last dequeue has brought all the waiting tasks that it asked for.
         self.may_refill = False
+        # The time at which it was sent, and True if its tasks had little time left to wait.
+        self._sent_at, self._is_slow = 0.0, False
         self._fixed = chosen
         self._settlements = settlements
         # The starts of the tasks that ended last.
@@ -48,11 +50,16 @@ class Prefetch:
         oldest = time.monotonic() - RATE_PERIOD
         while self._recent and self._recent[0] < oldest:
             self._recent.popleft()
-        return self._fixed or len(self._recent)
+        return self._fixed or (0 if self._is_slow else len(self._recent))
+
+    def note_dequeue(self, sent_at: float, *, may_refill: bool) -> None:
+        """The wait of its tasks begins at `sent_at`, because a response can be late."""
+        self._sent_at, self.may_refill = sent_at, may_refill
+        self._is_slow = time.monotonic() - sent_at > WAIT_MAX / 2
 
     def push(self, lease: Lease) -> None:
-        """Lets a task wait."""
-        deadline = lease.received_at + min(WAIT_MAX, lease.seconds / 4)
+        """Lets a task of the last dequeue wait."""
+        deadline = self._sent_at + min(WAIT_MAX, lease.seconds / 4)
         self.waiting.append((lease, deadline))
         self._schedule(deadline)
 

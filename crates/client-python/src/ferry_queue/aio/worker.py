@@ -139,6 +139,7 @@ class Worker:
         # A dequeue that waits would delay the log of the acks that it carries.
         wait = 0.0 if self.slots.is_busy else WAIT_MAX
         acks, on_settled = self._settlements.take()
+        sent_at = time.monotonic()
         try:
             leases = await self._consumer.dequeue(
                 queues, limit, wait, acks, on_settled, waiting=waiting
@@ -154,7 +155,7 @@ class Worker:
             (leases or free) and self._registration and self._registration.takes_turns
         )
         self.slots.is_busy = len(leases) >= max(free, 1)
-        self.slots.prefetch.may_refill = len(leases) == limit > free
+        self.slots.prefetch.note_dequeue(sent_at, may_refill=len(leases) == limit > free)
         self.slots.receive(leases, free)
         if not self.slots.is_busy:
             self._become_idle()
