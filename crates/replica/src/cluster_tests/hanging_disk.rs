@@ -90,7 +90,8 @@ async fn a_leader_does_not_hand_over_to_a_node_that_cannot_apply() {
     let followers =
         || cluster.nodes.values().map(|it| &it.0).filter(|it| it.node() != leader.node());
     let mut readers = Vec::new();
-    for reader in followers().cloned() {
+    for follower in followers() {
+        let reader = follower.clone();
         reader.linearize(TIMEOUT).await.expect("it has applied all entries");
         let ((resume, paused), (begin, has_begun)) =
             (channel::<()>(), tokio::sync::oneshot::channel());
