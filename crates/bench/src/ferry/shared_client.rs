@@ -70,7 +70,9 @@ impl Target for SharedClient {
         let queues = vec![queue.parse().map_err(RequestError::new)?];
         let mut pools = self.pools.lock().await;
         let pool = pools.get(queue).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let worker = LibraryWorker::new(self.client.clone(), queues).wait(DEQUEUE_WAIT);
+            // The scenario decides how many tasks are in flight.
+            let worker =
+                LibraryWorker::new(self.client.clone(), queues).prefetch(0).wait(DEQUEUE_WAIT);
             Arc::new(Mutex::new(Pool { worker, slots: Vec::new(), running: None }))
         });
         pools.insert(queue.to_owned(), Arc::downgrade(&pool));
