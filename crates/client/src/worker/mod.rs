@@ -186,7 +186,7 @@ impl Worker {
     /// it fetches up to 200 while its tasks are short.
     #[must_use]
     pub fn prefetch(self, tasks: usize) -> Self {
-        Self { prefetch: Some(tasks), ..self }
+        Self { prefetch: Some(tasks.min(ferry_types::limits::TASKS_PER_REQUEST_MAX)), ..self }
     }
 
     /// Sets the duration of the leases. By default, the task or its queue determines it.
