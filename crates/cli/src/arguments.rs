@@ -34,7 +34,7 @@ pub(crate) use values::{
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Default time limit of each request of a command that handles many tasks.
 const BULK_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time after which a cluster is reported as unreachable.
+/// Default time after which a cluster is reported as unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A replicated task queue and scheduler
@@ -195,18 +195,18 @@ impl Global {
 
     /// Returns a client for short requests.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        self.connect(self.servers(), TIMEOUT)
+        Ok(self.builder(self.servers(), TIMEOUT)?.build()?)
     }
 
-    /// Returns a client for short requests to one node.
+    /// Returns a client for short requests to one node. It does not wait for a node that is down.
     pub(crate) fn client_of(&self, url: &str) -> Result<Client, Failure> {
-        self.connect(&[url.to_owned()], TIMEOUT)
+        Ok(self.builder(&[url.to_owned()], TIMEOUT)?.connect_timeout(CONNECT_TIMEOUT).build()?)
     }
 
     /// Returns a client for long operations. It has a longer timeout and learns the addresses of
     /// all nodes, so it still works if the nodes in `--server` fail. Fails if none can be reached.
     pub(crate) async fn bulk_client(&self) -> Result<Client, Failure> {
-        let client = self.connect(self.servers(), self.bulk_timeout())?;
+        let client = self.builder(self.servers(), BULK_TIMEOUT)?.build()?;
         match client.learn_servers().await {
             Ok(()) => Ok(client),
             Err(error) if matches!(error.last_failure(), Some(Cause::Unreachable { .. })) => {
@@ -257,10 +257,11 @@ impl Global {
         self.api_key_file.clone().or_else(|| default().map(Into::into))
     }
 
-    fn connect(&self, servers: &[String], timeout: Duration) -> Result<Client, Failure> {
-        let timeout = self.timeout_ms.map_or(timeout, Duration::from_millis);
-        let builder = self.credentials()?.servers(servers).timeout(timeout);
-        Ok(builder.connect_timeout(CONNECT_TIMEOUT.min(timeout)).stale_reads(self.stale).build()?)
+    /// A time limit that the user has chosen also lets the command wait for nodes that are starting.
+    fn builder(&self, servers: &[String], timeout: Duration) -> Result<ClientBuilder, Failure> {
+        let limit = |default| self.timeout_ms.map_or(default, Duration::from_millis);
+        let builder = self.credentials()?.servers(servers).stale_reads(self.stale);
+        Ok(builder.timeout(limit(timeout)).connect_timeout(limit(CONNECT_TIMEOUT)))
     }
 
     /// Returns the settings of a client with the API key and the authority.

@@ -77,6 +77,17 @@ async fn failures_of_tls_and_api_keys_say_what_to_do() {
 }
 
 #[tokio::test]
+async fn a_chosen_time_limit_also_covers_the_wait_for_a_node_that_is_down() {
+    let mut cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    cluster.node(1).kill();
+    let start = std::time::Instant::now();
+    let ran = ferry(client.base(), &["queues", "--timeout-ms", "3s"], "");
+    assert!(ran.stderr.contains("cannot reach"), "{}", ran.stderr);
+    assert!(start.elapsed().as_secs() >= 2);
+}
+
+#[tokio::test]
 async fn a_task_whose_ack_failed_is_not_counted_as_done() {
     let mut cluster = Cluster::start(1).await;
     let client = cluster.client(1);
