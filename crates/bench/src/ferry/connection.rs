@@ -1,3 +1,4 @@
+use std::collections::HashMap;
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -19,11 +20,15 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of bytes of an error response that an error message contains.
 const ERROR_BYTES_MAX: usize = 300;
+/// Number of concurrent requests that a node accepts on an HTTP/2 connection.
+const HTTP2_STREAMS_MAX: usize = 256;
 
 type Body = Full<Bytes>;
 type Http1 = http1::Connection<TokioIo<Stream>, Body>;
+/// The newest HTTP/2 connection to each node, and the number of its users.
+pub(super) type SharedConnections = HashMap<String, (http2::SendRequest<Body>, usize)>;
 
-/// A connection to a node that sends one request at a time.
+/// Sends one request at a time to a node. With HTTP/2, many share a socket.
 pub(super) struct Connection {
     server: Server,
     authorization: Option<HeaderValue>,
@@ -49,17 +54,26 @@ impl Connection {
         let fail = |error: &dyn std::fmt::Display| {
             RequestError::new(format!("cannot connect to {server}: {error}"))
         };
-        let connected = tokio::time::timeout(CONNECT_TIMEOUT, transport.connect(server)).await;
-        let stream = connected.map_err(|_| fail(&"timeout"))?.map_err(|error| fail(&error))?;
-        let io = TokioIo::new(stream);
+        let connect = || async {
+            let connected = tokio::time::timeout(CONNECT_TIMEOUT, transport.connect(server)).await;
+            connected.map_err(|_| fail(&"timeout"))?.map(TokioIo::new).map_err(|error| fail(&error))
+        };
         let sender = if transport.is_http2 {
-            let handshake = http2::handshake(TokioExecutor::new(), io).await;
-            let (sender, connection) = handshake.map_err(|error| fail(&error))?;
-            // Ends when the sender is dropped. Requests report the errors that affect them.
-            tokio::spawn(connection);
+            let mut shared = transport.http2.lock().await;
+            let (sender, users) = match shared.remove(&server.to_string()) {
+                Some(open) if open.1 < HTTP2_STREAMS_MAX && !open.0.is_closed() => open,
+                Some(_) | None => {
+                    let handshake = http2::handshake(TokioExecutor::new(), connect().await?).await;
+                    let (sender, connection) = handshake.map_err(|error| fail(&error))?;
+                    // Ends with the last sender. Requests report the errors that affect them.
+                    tokio::spawn(connection);
+                    (sender, 0)
+                }
+            };
+            shared.insert(server.to_string(), (sender.clone(), users + 1));
             Sender::Http2(sender)
         } else {
-            let handshake = http1::handshake(io).await;
+            let handshake = http1::handshake(connect().await?).await;
             let (sender, connection) = handshake.map_err(|error| fail(&error))?;
             Sender::Http1 { sender, connection: Box::pin(connection) }
         };

@@ -8,9 +8,11 @@ use ferry_tls::Authorities;
 use hyper::header::HeaderValue;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::sync::Mutex;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use super::connection::SharedConnections;
 use super::server::Server;
 use crate::RequestError;
 
@@ -20,6 +22,7 @@ pub struct Transport {
     pub(super) is_http2: bool,
     /// The value of the `Authorization` header.
     pub(super) authorization: Option<HeaderValue>,
+    pub(super) http2: Arc<Mutex<SharedConnections>>,
     tls: TlsConnector,
 }
 
@@ -48,7 +51,8 @@ impl Transport {
         });
         let mut tls = authorities.client_config().map_err(RequestError::new)?;
         tls.alpn_protocols = vec![if is_http2 { b"h2".into() } else { b"http/1.1".into() }];
-        Ok(Self { is_http2, authorization, tls: TlsConnector::from(Arc::new(tls)) })
+        let tls = TlsConnector::from(Arc::new(tls));
+        Ok(Self { is_http2, authorization, http2: Arc::default(), tls })
     }
 
     /// Returns the transport for a cluster that needs neither TLS nor an API key.
@@ -67,6 +71,7 @@ impl Transport {
     }
 }
 
+/// Has no vectored writes, with which HTTP/2 would send each request in its own system call.
 pub(super) enum Stream {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
@@ -94,24 +99,6 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_write(context, bytes),
             Self::Tls(stream) => Pin::new(stream).poll_write(context, bytes),
-        }
-    }
-
-    fn poll_write_vectored(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_write_vectored(context, slices),
-            Self::Tls(stream) => Pin::new(stream).poll_write_vectored(context, slices),
-        }
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        match self {
-            Self::Plain(stream) => stream.is_write_vectored(),
-            Self::Tls(stream) => stream.is_write_vectored(),
         }
     }
 

@@ -100,7 +100,7 @@ pub(crate) struct Bench {
     /// Send all requests through one Rust client, as an application does
     #[arg(long, conflicts_with_all = ["http2", "queue", "task"])]
     client: bool,
-    /// Use HTTP/2 instead of HTTP/1.1
+    /// Use HTTP/2, with up to 256 producers or workers on one connection
     #[arg(long)]
     http2: bool,
     /// Write a chart of latency percentiles and rates to an SVG file

@@ -12,8 +12,10 @@ mod unread_body;
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task::Poll;
 use std::time::Duration;
 
 use axum::extract::Request;
@@ -277,7 +279,7 @@ async fn serve_http2<S>(
         .keep_alive_timeout(HTTP2_PING_INTERVAL);
     let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
     tokio::select! {
-        _ = connection.as_mut() => return,
+        _ = gather_responses(connection.as_mut()) => return,
         () = activity.idle(idle_timeout) => {}
         () = closing.cancelled() => {}
     }
@@ -286,6 +288,18 @@ async fn serve_http2<S>(
         _ = connection => {}
         // The client does not close its end.
         () = activity.idle(idle_timeout) => {}
+    }
+}
+
+/// Lets all ready requests finish before each poll, so that their responses share a system call. The
+/// runtime would poll the connection right after each of them.
+async fn gather_responses<T>(mut connection: Pin<&mut impl Future<Output = T>>) -> T {
+    loop {
+        if let Poll::Ready(output) = futures::poll!(connection.as_mut()) {
+            return output;
+        }
+        futures::pending!();
+        tokio::task::yield_now().await;
     }
 }
 
