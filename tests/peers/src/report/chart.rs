@@ -11,7 +11,7 @@ const PANELS: [(&str, &str); 6] = [
     ("1 producer", "enqueue-1"),
     ("64 producers with a connection each", "enqueue-64"),
     ("64 producers that share a client", "client-enqueue-64"),
-    ("64 workers that share a client", "client-drain-64"),
+    ("256 producers that share a client", "client-enqueue-256"),
     ("16 producers that send batches", "batch"),
     ("16 workers that take batches", "drain-by-100"),
 ];
