@@ -79,5 +79,6 @@ test(`${JOBS} jobs survive random errors, killed workers and a killed leader (se
   }
   context.diagnostic(JSON.stringify(seen));
   assert.equal(seen.succeeded + seen.dead, JOBS);
-  assert(seen.dead > 0 && seen.lost > 0 && seen.lost <= 6 * 32);
+  // Each of the six killed workers holds its slots, and up to 200 jobs that it has fetched ahead.
+  assert(seen.dead > 0 && seen.lost > 0 && seen.lost <= 6 * (32 + 200), JSON.stringify(seen));
 });

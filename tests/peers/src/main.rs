@@ -2,7 +2,7 @@
 //! a table that compares them.
 //!
 //! 1. One system runs at a time. Clients connect to the leader and use the fastest mode of their
-//!    protocol; NATS and RabbitMQ clients share a connection, because that is faster for them.
+//!    protocol. All systems get the same connections, and the same requests in flight.
 //! 2. The protocols are implemented here. The usual client libraries need several times the CPU
 //!    time, which would slow down the servers on the same machine.
 //! 3. Values are medians of several rounds, in which the systems take turns. Another build of Ferry
