@@ -21,7 +21,7 @@ def test_it_begins_with_one_request_and_a_slow_one_lets_another_start(queue, tar
 @pytest.mark.parametrize("status", [429, 502, 503, 504])
 def test_successes_raise_the_concurrency_and_overload_lowers_it(status, queue, target, push):
     queue.fill(10)
-    # Then each lease is a request.
+    # Without fetching ahead, the number of leases is the number of requests.
     push("--concurrency=8", "--prefetch=0")
     queue.until_count("succeeded", 10)
     target.requests.clear()

@@ -71,7 +71,7 @@ impl Transport {
     }
 }
 
-/// Has no vectored writes, with which HTTP/2 would send each request in its own system call.
+/// Offers no vectored writes. With them, HTTP/2 would send each request in its own system call.
 pub(super) enum Stream {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
