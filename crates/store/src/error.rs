@@ -60,8 +60,7 @@ impl StoreError {
 
     /// Returns a converter for the errors of a file operation, for `map_err`.
     pub(crate) fn io(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
-        let path = path.to_owned();
-        move |source| Self::Io { operation, path, source }
+        move |source| Self::Io { operation, path: path.to_owned(), source }
     }
 
     /// Returns a converter for the errors of a database operation, for `map_err`. A checksum
@@ -70,10 +69,9 @@ impl StoreError {
         operation: &'static str,
         path: &Path,
     ) -> impl FnOnce(rocksdb::Error) -> Self {
-        let path = path.to_owned();
         move |source| {
             if source.kind() == rocksdb::ErrorKind::Corruption {
-                return Self::Corrupt { path, what: source.into_string() };
+                return Self::corrupt(path, source.into_string());
             }
             Self::Database { operation, source }
         }

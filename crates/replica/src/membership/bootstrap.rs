@@ -77,9 +77,9 @@ pub(crate) async fn run(
         }
         let identity = &peers.handshake.identity;
         let member = |(id, address): (&NodeId, &NodeAddress)| {
-            (id.get(), Member { address: address.clone(), disk: identity.disk_of(*id) })
+            (id.get(), Arc::new(Member { address: address.clone(), disk: identity.disk_of(*id) }))
         };
-        let first_members: BTreeMap<u64, Member> = members.iter().map(member).collect();
+        let first_members: BTreeMap<u64, Arc<Member>> = members.iter().map(member).collect();
         match raft.initialize(first_members).await {
             Ok(()) => tracing::info!(nodes = members.len(), "cluster created"),
             Err(error) => tracing::warn!(%error, "cluster not created"),
@@ -119,7 +119,7 @@ pub(crate) async fn record_disks(
             let _ = peers.status(node, &address.peer, STATUS_TIMEOUT).await;
             let disk = peers.handshake.identity.disk_of(node);
             if disk.is_some() {
-                found.insert(id, Member { address, disk });
+                found.insert(id, Arc::new(Member { address, disk }));
             }
         }
         // openraft logs an error if the leader has not committed an entry yet.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ferry_store::Member;
@@ -70,7 +71,7 @@ impl Replica {
         let wait_until_caught_up = true;
         let adding = raft.add_learner(
             id.get(),
-            Member { address: address.clone(), disk },
+            Arc::new(Member { address: address.clone(), disk }),
             wait_until_caught_up,
         );
         // After a timeout the learner remains in the membership, and the next call continues from
@@ -191,7 +192,7 @@ async fn measurement_at(
 
 async fn change(
     raft: &Raft,
-    change: ChangeMembers<u64, Member>,
+    change: ChangeMembers<u64, Arc<Member>>,
     timeout: Duration,
 ) -> Result<(), AdminError> {
     let keep_removed_voters_as_learners = false;

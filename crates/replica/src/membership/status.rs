@@ -1,6 +1,7 @@
 //! Status of the cluster, from the answers of its nodes.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -93,7 +94,7 @@ impl Replica {
         let levels = &inner.reads.peers.handshake.levels;
         let clock_ahead_ms =
             |clock| Some(-inner.clock.ahead_of(clock)).filter(|ms| is_difference(*ms));
-        let node = |(id, member): (&u64, &Member)| {
+        let node = |(id, member): (&u64, &Arc<Member>)| {
             let (id, address) = (*id, member.address.clone());
             async move {
                 let node = NodeStatus {

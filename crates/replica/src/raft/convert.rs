@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::Arc;
 
 use ferry_store::{LogEntry, LogId, Member, Membership, Payload, Snapshot, Vote};
 use ferry_types::{LogIndex, NodeId};
@@ -39,19 +40,24 @@ pub(crate) fn stored_vote(vote: &VoteOf<Config>) -> Vote {
 
 /// # Errors
 /// The membership has a voter without an address, which consensus never creates.
-pub(crate) fn membership(membership: &Membership) -> io::Result<openraft::Membership<u64, Member>> {
+pub(crate) fn membership(
+    membership: &Membership,
+) -> io::Result<openraft::Membership<u64, Arc<Member>>> {
     let ids = |config: &BTreeSet<NodeId>| config.iter().map(|id| id.get()).collect::<BTreeSet<_>>();
     let configs = membership.configs.iter().map(ids).collect();
-    let nodes = membership.nodes.iter().map(|(id, member)| (id.get(), member.clone()));
+    let nodes = membership.nodes.iter().map(|(id, member)| (id.get(), Arc::new(member.clone())));
     openraft::Membership::new(configs, nodes.collect::<BTreeMap<_, _>>())
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))
 }
 
-pub(crate) fn stored_membership(membership: &openraft::Membership<u64, Member>) -> Membership {
+pub(crate) fn stored_membership(membership: &openraft::Membership<u64, Arc<Member>>) -> Membership {
     let ids = |config: &BTreeSet<u64>| config.iter().copied().map(NodeId::new).collect();
     Membership {
         configs: membership.get_joint_config().iter().map(ids).collect(),
-        nodes: membership.nodes().map(|(id, member)| (NodeId::new(*id), member.clone())).collect(),
+        nodes: membership
+            .nodes()
+            .map(|(id, member)| (NodeId::new(*id), Member::clone(member)))
+            .collect(),
     }
 }
 

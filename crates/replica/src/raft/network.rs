@@ -47,7 +47,7 @@ pub(crate) struct NetworkFactory {
 impl RaftNetworkFactory<Config> for NetworkFactory {
     type Network = Network;
 
-    async fn new_client(&mut self, target: u64, node: &Member) -> Network {
+    async fn new_client(&mut self, target: u64, node: &Arc<Member>) -> Network {
         Network {
             peers: self.peers.clone(),
             target: NodeId::new(target),

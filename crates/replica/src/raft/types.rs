@@ -1,6 +1,7 @@
 //! Type parameters of openraft.
 
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ferry_store::Member;
@@ -49,12 +50,13 @@ impl RaftTypeConfig for Config {
     type D = Commands;
     type R = Answers;
     type NodeId = u64;
-    type Node = Member;
+    /// Shared, because a follower's openraft copies the leader's for each message.
+    type Node = Arc<Member>;
     type Term = u64;
     type LeaderId = LeaderId<u64, u64>;
     type Vote = openraft::Vote<Self::LeaderId>;
-    type Membership = openraft::impls::Membership<u64, Member>;
-    type MembershipEdit = openraft::impls::ChangeMembers<u64, Member>;
+    type Membership = openraft::impls::Membership<u64, Arc<Member>>;
+    type MembershipEdit = openraft::impls::ChangeMembers<u64, Arc<Member>>;
     type Payload = EntryPayload<Commands, Self::Membership>;
     type Entry = openraft::Entry<Self::LeaderId, Self::Payload>;
     type AsyncRuntime = openraft::TokioRuntime;

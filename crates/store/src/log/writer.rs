@@ -212,8 +212,7 @@ impl SegmentWriter {
         result
     }
 
-    fn failed(&self, operation: &'static str) -> impl FnOnce(io::Error) -> StoreError + use<> {
-        let path = self.files.path(self.segment.number());
-        move |source| StoreError::Io { operation, path, source }
+    fn failed(&self, operation: &'static str) -> impl FnOnce(io::Error) -> StoreError {
+        move |source| StoreError::io(operation, &self.files.path(self.segment.number()))(source)
     }
 }
