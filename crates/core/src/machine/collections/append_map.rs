@@ -55,10 +55,6 @@ impl<V: Default> AppendMap<V> {
         }
     }
 
-    pub(crate) fn into_entries(self) -> impl Iterator<Item = (u64, V)> {
-        self.rest.into_iter().chain(self.last)
-    }
-
     /// Returns the entry with the lowest key.
     pub(crate) fn first(&self) -> Option<(u64, &V)> {
         let rest = self.rest.first_key_value().map(|(key, value)| (*key, value));

@@ -5,6 +5,7 @@ mod bitmap64;
 mod fixed_hash;
 mod id_set;
 mod packed_set;
+mod page_map;
 mod small_set;
 mod task_pages;
 

@@ -2,8 +2,8 @@ use std::ops::{Deref, DerefMut};
 
 use ferry_types::TaskId;
 
-use super::append_map::AppendMap;
 use super::bitmap64::Bitmap64;
+use super::page_map::PageMap;
 use crate::machine::task::Task;
 use crate::state::StateName;
 use crate::view::Direction;
@@ -16,7 +16,7 @@ const CAPACITY_MIN: usize = 8;
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct TaskPages {
     /// Pages by block number. Empty pages are removed.
-    pages: AppendMap<Page>,
+    pages: PageMap<Page>,
 }
 
 #[derive(Debug, Default, PartialEq)]
