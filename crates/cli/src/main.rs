@@ -31,8 +31,9 @@ mod worker;
 
 use std::io::Write;
 
-use arguments::{Arguments, Command};
+use arguments::{Arguments, ClientCommand, Command};
 use failure::Failure;
+use tokio::runtime::Builder;
 
 /// Also used by RocksDB, because the crate replaces the `malloc` of the C library.
 #[cfg(target_os = "linux")]
@@ -103,7 +104,13 @@ fn run(Arguments { global, command }: Arguments) -> Result<(), Failure> {
     };
     // `ferry dev` and `ferry bench` need a single thread: the kernel kills their child processes
     // when the thread that started them ends, and the main thread lives as long as the process.
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    // Exports and imports work on their files while a second thread runs the next request.
+    let mut runtime = match matches!(*command, ClientCommand::Export(_) | ClientCommand::Import(_))
+    {
+        true => Builder::new_multi_thread(),
+        false => Builder::new_current_thread(),
+    };
+    let runtime = runtime.worker_threads(1).enable_all().build();
     let runtime = runtime.map_err(|error| Failure::new(format!("cannot start: {error}")))?;
     let outcome = runtime.block_on(Box::pin(command.run(&global)));
     // Does not wait for a thread that is blocked reading stdin.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use ferry_api::{
-    Code, PageQuery, QueueDocument, RecordList, TaskDocument, TaskFilter, TasksQuery,
+    Code, PageQuery, QueueDocument, RecordList, TaskDocument, TaskFilter, TaskList, TasksQuery,
     WorkflowOptions, raw_json,
 };
 use ferry_client::{Client, Error};
@@ -71,6 +71,8 @@ struct Pages {
     tasks: VecDeque<Document<TaskDocument>>,
     /// A page token, or the id of a task.
     next: Option<String>,
+    /// The request for the next page, which runs while this one is written.
+    request: Option<JoinHandle<Result<Document<TaskList>, Error>>>,
     has_ended: bool,
 }
 
@@ -293,7 +295,7 @@ impl Origin {
 
 impl Pages {
     const fn new(filter: TaskFilter) -> Self {
-        Self { filter, tasks: VecDeque::new(), next: None, has_ended: false }
+        Self { filter, tasks: VecDeque::new(), next: None, request: None, has_ended: false }
     }
 
     /// Reads pages until there is a task, or none is left.
@@ -301,11 +303,17 @@ impl Pages {
         while self.tasks.is_empty() && !self.has_ended {
             match origin {
                 Origin::Cluster(client) => {
-                    let (limit, page_token) = (Some(PAGE_MAX), self.next.take());
-                    let query = TasksQuery { limit, page_token, ..self.filter.clone().into() };
-                    let page = fetch(client.tasks(&query)).await?;
-                    self.tasks = page.items("tasks")?.into();
+                    let first = TasksQuery { limit: Some(PAGE_MAX), ..self.filter.clone().into() };
+                    let request = |page_token| {
+                        tokio::spawn(fetch(
+                            client.tasks(&TasksQuery { page_token, ..first.clone() }),
+                        ))
+                    };
+                    let page = self.request.take().unwrap_or_else(|| request(None));
+                    let page = page.await.expect("a request does not panic")?;
                     self.next.clone_from(&page.next_page_token);
+                    self.request = self.next.is_some().then(|| request(self.next.clone()));
+                    self.tasks = page.items("tasks")?.into();
                 }
                 Origin::Stored { cluster, .. } => {
                     let after = self.next.take().and_then(|id| id.parse().ok());

@@ -117,11 +117,14 @@ impl Import {
         let name: String = hash[..16].iter().map(|byte| format!("{byte:02x}")).collect();
         let template = "{spinner} {bar:30} {human_pos} of {human_len} tasks";
         let bar = progress_bar(Some(plan.imported.len() as u64), template);
+        let mut next = steps.next();
         for number in 0.. {
-            let Some(tasks) = steps.next()? else { break };
+            let Some(tasks) = next? else { break };
             let request = steps.request(&tasks);
             let key: IdempotencyKey = format!("{name}-{number}").parse().expect("the key is valid");
-            let response = client.import_tasks(&request).key(key).await?;
+            let response = tokio::spawn(client.import_tasks(&request).key(key).into_future());
+            next = steps.next();
+            let response = response.await.expect("a request does not panic")?;
             steps.record(&request, &response);
             let existing = response.tasks.iter().filter(|task| task.existed).count() as u64;
             let added = response.tasks.len() as u64 - existing;
