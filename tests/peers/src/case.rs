@@ -43,6 +43,8 @@ pub(crate) enum Mode {
     AwaitedAcks,
     /// All producers and workers share one client: a connection, or for Ferry the Rust client.
     SharedClient,
+    /// Those of the peers share eight connections, as a pool of processes does. Ferry's have their own.
+    PooledPeers,
     /// The connections go to all nodes in turn.
     Spread,
 }
@@ -84,6 +86,8 @@ pub(crate) const COMMON: &[Case] = &[
     Case { backlog: 200_000, ..case("memory", Backlog, 16, 1) },
     case("enqueue-64", Enqueue, 64, 1),
     case("enqueue-256", Enqueue, 256, 1),
+    Case { mode: Mode::PooledPeers, ..case("pooled-enqueue-64", Enqueue, 64, 1) },
+    Case { mode: Mode::PooledPeers, ..case("pooled-enqueue-256", Enqueue, 256, 1) },
     case("batch", Batch, 16, 100),
     case("batch-500", Batch, 16, 500),
     case("client-batch-500", Batch, 16, 500).shared(),
@@ -174,7 +178,12 @@ impl Case {
     /// Returns the connections and the messages in flight that match those of Ferry's clients.
     pub(crate) fn sharing(&self) -> Sharing {
         let in_flight = if self.scenario == Batch { self.batch } else { FILL_IN_FLIGHT };
-        Sharing { is_shared: self.mode == Mode::SharedClient, in_flight }
+        let clients = match self.mode {
+            Mode::SharedClient => u64::MAX,
+            Mode::PooledPeers => self.concurrency as u64 / 8,
+            Mode::Default | Mode::AwaitedAcks | Mode::Spread => 1,
+        };
+        Sharing { clients, in_flight }
     }
 
     pub(crate) fn plan(&self, system: System, size: Size) -> (Plan, Options) {

@@ -171,8 +171,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// The load that the clients of a case may put on a system. It is the same for Ferry.
 #[derive(Clone, Copy)]
 pub(crate) struct Sharing {
-    /// False if each client has its own connection.
-    pub(crate) is_shared: bool,
+    /// Number of clients that share a connection.
+    pub(crate) clients: u64,
     /// Number of messages that a producer of batches may leave unconfirmed.
     pub(crate) in_flight: usize,
 }
@@ -192,7 +192,7 @@ impl<M: Send + 'static> Pool<M> {
         Self {
             addresses,
             clients_max,
-            sharing: Mutex::new(Sharing { is_shared: true, in_flight: 1 }),
+            sharing: Mutex::new(Sharing { clients: u64::MAX, in_flight: 1 }),
             avoided: Mutex::default(),
             connections: tokio::sync::Mutex::default(),
         }
@@ -231,7 +231,8 @@ impl<M: Send + 'static> Pool<M> {
             let existing = connections.get(address).filter(|connection| {
                 let clients = connection.next_inbox.load(Ordering::Relaxed);
                 let is_open = lock(&connection.inboxes).is_ok();
-                is_open && clients <= self.clients_max && self.sharing().is_shared
+                let shared = self.sharing().clients;
+                is_open && shared > 1 && clients <= self.clients_max.min(shared)
             });
             if let Some(connection) = existing {
                 return Ok(connection.clone());
