@@ -121,6 +121,8 @@ pub enum Feature {
     Precedence,
     /// A dequeue can say how many of its tasks would wait for a slot, and an ack how long one has run.
     Prefetch,
+    /// The table of failures includes lost leases, and keeps the counts of the groups that it replaces.
+    FailureSums,
 }
 
 impl Feature {
@@ -173,7 +175,8 @@ impl Feature {
             | Self::Outages
             | Self::Retentions
             | Self::Precedence
-            | Self::Prefetch => 5,
+            | Self::Prefetch
+            | Self::FailureSums => 5,
         }
     }
 }

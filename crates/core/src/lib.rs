@@ -70,6 +70,7 @@ pub use format_level::{FORMAT_LEVELS, UnreadableEntry};
 pub use lease_end::{CountsAs, LeaseEnd, LeaseRule, NextState};
 pub use machine::dead_letter::Death;
 pub use machine::memory::{RoomLine, Usage};
+pub use machine::query::failures::{FailureCounts, FailureView};
 pub use machine::restore::RestoreBuilder;
 pub use machine::{Applied, Machine, Outcome};
 pub use rejection::Rejection;
@@ -78,7 +79,7 @@ pub use state::StateName;
 pub use view::traffic::{Sums, TrafficBucket, TrafficView};
 pub use view::types::{Durations, TypeTotals, TypeView};
 pub use view::{
-    ApiKeyView, Availability, Direction, FailureView, HistoryView, Hold, LeaseView, LimitView,
-    OutcomeView, QueueLoad, QueueTotals, QueueView, ReadyTask, ScanStep, ScheduleView, Stay,
-    TaskLease, TaskView, WorkerLeases, WorkerView, WorkflowTaskView,
+    ApiKeyView, Availability, Direction, HistoryView, Hold, LeaseView, LimitView, OutcomeView,
+    QueueLoad, QueueTotals, QueueView, ReadyTask, ScanStep, ScheduleView, Stay, TaskLease,
+    TaskView, WorkerLeases, WorkerView, WorkflowTaskView,
 };

@@ -1,7 +1,7 @@
 //! State of all queues and tasks, and the code that changes it.
 //!
 //! The modules build on each other in this order: `task`, `collections`, `workers`, `queue`,
-//! `stats`, `tables`, this file, `dead_letter`, `leases`, `handled`, `stages`, `select`, `search`, `apply`, `commands`, and last
+//! `stats`, `tables`, this file, `dead_letter`, `failure_groups`, `leases`, `handled`, `stages`, `select`, `search`, `apply`, `commands`, and last
 //! `invariants`, `queues_of`, `explain`, `memory`, `query` and `restore`. Each may use only the ones before
 //! it. [`Machine::apply`] is in `commands`.
 
@@ -10,6 +10,7 @@ mod collections;
 mod commands;
 pub(crate) mod dead_letter;
 mod explain;
+mod failure_groups;
 mod handled;
 mod invariants;
 mod leases;

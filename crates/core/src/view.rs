@@ -7,8 +7,8 @@ pub(crate) mod types;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_types::{
-    FailureId, LimitName, LogIndex, NodeId, Permission, Priority, QueueName, QueuePattern,
-    ScheduleName, TaskId, TaskRef, Timestamp, WorkerName,
+    LimitName, LogIndex, NodeId, Permission, Priority, QueueName, QueuePattern, ScheduleName,
+    TaskId, TaskRef, Timestamp, WorkerName,
 };
 
 use crate::command::{
@@ -36,23 +36,6 @@ impl Direction {
             Self::Descending => id < other,
         }
     }
-}
-
-/// Similar failures of a queue.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FailureView {
-    pub id: FailureId,
-    pub queue: QueueName,
-    pub task_type: Option<String>,
-    /// First line of the errors. Words with digits, except status codes, are replaced by `#`.
-    pub error: String,
-    /// First line of the latest error, if it is stored and differs from `error`.
-    pub last_error: Option<String>,
-    pub count: u64,
-    pub first_at: Timestamp,
-    pub last_at: Timestamp,
-    /// The task that failed last. It may already be removed.
-    pub last_task: TaskId,
 }
 
 /// An event in the history of a task.

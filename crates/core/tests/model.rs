@@ -154,13 +154,19 @@ fn assert_same(checked: &CheckedMachine, reference: &Reference, applied: &Applie
     let next = machine.next_deadline().map(Timestamp::as_millis);
     assert_eq!(not_past(next), not_past(reference.next_deadline()));
     assert_tasks(checked, reference);
-    let failures = machine.failures(None, usize::MAX, |_| true).into_iter().map(|view| {
-        let key = (view.queue.to_string(), view.task_type.unwrap_or_default(), view.error);
-        (
-            key,
-            (view.count, view.first_at.as_millis(), view.last_at.as_millis(), view.last_task.get()),
-        )
-    });
+    let failures =
+        machine.failures(None, usize::MAX, |_| true, Default::default()).into_iter().map(|view| {
+            let key = (view.queue.to_string(), view.task_type.unwrap_or_default(), view.error);
+            (
+                key,
+                (
+                    view.count,
+                    view.first_at.as_millis(),
+                    view.last_at.as_millis(),
+                    view.last_task.get(),
+                ),
+            )
+        });
     assert_eq!(failures.collect::<BTreeMap<_, _>>(), reference.failures);
 
     let mut woken = BTreeMap::new();

@@ -72,7 +72,8 @@ const QUEUE_TYPES: Read = Read { path: "/v1/types?queue={queue}", ..TYPES };
 const QUEUE_HISTORY: Read = Read { query: PERIOD, ..read("history", "/v1/queues/{queue}/history") };
 /// Only the leader knows the idle workers that are not registered.
 const WORKERS: Read = Read { kind: Kind::Leader, ..read("workers", "/v1/workers?limit=1000") };
-const FAILURES: Read = read("failures", "/v1/failures?limit=200&consistency=stale");
+const FAILURES: Read =
+    read("failures", "/v1/failures?limit=200&count_max=200000&consistency=stale");
 const WORKFLOW: Read = read("workflow", "/v1/workflows/{workflow}?limit=200&consistency=stale");
 const TASK: Read = read("task", "/v1/tasks/{task}?consistency=stale");
 
@@ -84,7 +85,7 @@ const PAGES: &[Page] = &[
         reads: &[
             CLUSTER,
             QUEUES,
-            read("failures", "/v1/failures?limit=5&consistency=stale"),
+            read("failures", "/v1/failures?limit=5&count_max=20000&consistency=stale"),
             Read { kind: Kind::History, ..HISTORY },
             TYPES,
             read("workers", "/v1/workers?limit=1000&consistency=stale"),
@@ -99,7 +100,10 @@ const PAGES: &[Page] = &[
             QUEUE_HISTORY,
             QUEUE_TYPES,
             read("forecast", "/v1/queues/{queue}/forecast?consistency=stale"),
-            read("failures", "/v1/failures?queue={queue}&limit=10&consistency=stale"),
+            read(
+                "failures",
+                "/v1/failures?queue={queue}&count_max=20000&limit=10&consistency=stale",
+            ),
             read("leased", "/v1/tasks?queue={queue}&state=leased&limit=5&consistency=stale"),
         ],
     },
@@ -120,7 +124,10 @@ const PAGES: &[Page] = &[
             QUEUE_TYPES,
             Read {
                 query: &["type"],
-                ..read("failures", "/v1/failures?queue={queue}&limit=5&consistency=stale")
+                ..read(
+                    "failures",
+                    "/v1/failures?queue={queue}&count_max=20000&limit=5&consistency=stale",
+                )
             },
             Read {
                 query: &["type"],

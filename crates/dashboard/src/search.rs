@@ -50,7 +50,7 @@ async fn find_text(text: &str, api: Api<'_>) -> String {
     if tasks.is_some_and(|list| !list.tasks.is_empty()) {
         return format!("/tasks?type={encoded}");
     }
-    let failures = read("/v1/failures?limit=1000&consistency=stale".into()).await;
+    let failures = read("/v1/failures?limit=1000&count_max=0&consistency=stale".into()).await;
     let failures = failures.and_then(|list| response::document::<FailureList>(&list).ok());
     let mut failures = failures.into_iter().flat_map(|list| list.failures);
     let is_error = failures.any(|it| it.last_error.unwrap_or(it.error).contains(text));

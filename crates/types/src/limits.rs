@@ -288,6 +288,8 @@ pub const CONNECTIONS_MAX: usize = 30_000;
 pub const PAYLOADS_SEARCHED_MAX: usize = 10_000;
 /// Maximum number of tasks in one state that a search counts.
 pub const TASKS_COUNTED_MAX: usize = 1_000;
+/// Number of tasks that a request counts by failure or by key, unless it asks for another.
+pub const TASKS_GROUPED_DEFAULT: u64 = 1_000_000;
 /// Number of task types with defaults in one queue.
 pub const TYPES_MAX: usize = 2_000;
 /// Total size of their names.

@@ -1,4 +1,6 @@
-use ferry_types::limits::{FAILURES_MAX, LABEL_VALUE_BYTES_MAX, PAGE_DEFAULT, PAGE_MAX};
+use ferry_types::limits::{
+    FAILURES_MAX, LABEL_VALUE_BYTES_MAX, PAGE_DEFAULT, PAGE_MAX, TASKS_GROUPED_DEFAULT,
+};
 use ferry_types::{FailureId, QueueName, TaskId, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -20,14 +22,21 @@ pub struct FailuresQuery {
     /// The maximum number of items.
     #[schemars(range(min = 1, max = PAGE_MAX), extend("default" = PAGE_DEFAULT))]
     pub limit: Option<usize>,
+    /// The number of tasks after which the count of `dead` and `retrying` ends. It also ends after half of
+    /// the time of the request.
+    #[schemars(extend("default" = TASKS_GROUPED_DEFAULT))]
+    pub count_max: Option<u64>,
 }
 
-/// The failures in all queues, latest first.
+/// The failures in all queues. Those with the most dead and retrying tasks come first, and then the latest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FailureList {
     /// Failures with the same queue, type and similar errors are one item. Each queue has up to 50
-    /// items; a new one replaces the one that has not occurred for the longest time.
+    /// such items, and counts all further errors in an item with `other` for each type.
     pub failures: Vec<FailureDocument>,
+    /// True if more tasks are dead or retrying than were counted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub partly_counted: bool,
 }
 
 const _: () = assert!(FAILURES_MAX == 50, "update the description of `FailureList::failures`");
@@ -46,10 +55,17 @@ pub struct FailureDocument {
     /// The first line of the errors, with `#` instead of numbers and ids. Status codes, as in
     /// `HTTP 404` or `exit code 2`, are kept. Empty if the workers reported no error.
     pub error: String,
+    /// True for the errors that have no item of their own. `error` is then `other errors`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub other: bool,
     /// The first line of the latest error, if it differs from `error`.
     pub last_error: Option<String>,
-    /// The number of failed attempts.
+    /// The number of failed attempts, including lost leases.
     pub count: u64,
+    /// The number of tasks that are dead now, including dead letters.
+    pub dead: Option<u64>,
+    /// The number of tasks that wait for their next attempt now.
+    pub retrying: Option<u64>,
     /// The time of the first failure.
     #[serde(with = "Rfc3339")]
     pub first_at: Timestamp,

@@ -7,7 +7,7 @@ use crate::document::{Document, fetch};
 use crate::failure::Failure;
 use crate::output::{Table, cell};
 
-/// List the errors of failed attempts, latest first; similar errors are counted together
+/// List the errors of failed attempts, a mass failure first; similar errors are counted together
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   ferry failures
@@ -28,21 +28,32 @@ pub(crate) struct Failures {
 impl Failures {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let Self { queue, task_type, limit } = self;
-        let query = FailuresQuery { queue, task_type, limit: Some(limit) };
-        let failures = fetch(global.client()?.failures(&query)).await?.items("failures")?;
-        global.output().show_all(&failures, "no failures", table)
+        let query = FailuresQuery { queue, task_type, limit: Some(limit), count_max: None };
+        let list = fetch(global.client()?.failures(&query)).await?;
+        global.output().show_all(&list.items("failures")?, "no failures", table)?;
+        if list.partly_counted {
+            eprintln!(
+                "only the newest dead and retrying tasks were counted; use --queue or --type"
+            );
+        }
+        Ok(())
     }
 }
 
 fn table(failures: &[Document<FailureDocument>]) -> String {
-    let headings = ["COUNT", "QUEUE", "TYPE", "ERROR", "FIRST", "LAST", "LAST TASK", "ID"];
+    let headings =
+        ["COUNT", "DEAD", "RETRYING", "QUEUE", "TYPE", "ERROR", "FIRST", "LAST", "LAST TASK", "ID"];
     let mut table = Table::new(&headings);
     for failure in failures {
+        let error = error_summary(failure.last_error.as_ref().unwrap_or(&failure.error));
+        let is_example = failure.other && failure.last_error.is_some();
         table.row(vec![
             failure.count.to_string(),
+            cell(failure.dead),
+            cell(failure.retrying),
             failure.queue.to_string(),
             cell(failure.task_type.as_ref()),
-            error_summary(failure.last_error.as_ref().unwrap_or(&failure.error)),
+            if is_example { format!("other errors, such as: {error}") } else { error },
             failure.first_at.to_string(),
             failure.last_at.to_string(),
             failure.last_task.to_string(),

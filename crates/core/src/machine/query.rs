@@ -1,11 +1,11 @@
 //! Read-only queries for other crates.
 
+pub(crate) mod failures;
 mod records;
 mod schedules;
 mod types;
 mod workflows;
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use ferry_types::limits::{BODY_BYTES_MAX, HISTORY_MAX};
@@ -18,15 +18,15 @@ use crate::machine::Machine;
 use crate::machine::queue::{Limit, Queue};
 use crate::machine::search::{Found, Search};
 use crate::machine::stats::Traffic;
-use crate::machine::tables::{Namespace, failure_id};
+use crate::machine::tables::Namespace;
 use crate::machine::task::Task;
 use crate::machine::workers::Worker;
-use crate::row::{ErrorKey, FailureRow, TaskRow};
+use crate::row::{ErrorKey, TaskRow};
 use crate::state::StateName;
 use crate::view::traffic::TrafficView;
 use crate::view::{
-    ApiKeyView, Direction, FailureView, HistoryView, LeaseView, LimitView, QueueLoad, QueueTotals,
-    QueueView, TaskView, WorkerView,
+    ApiKeyView, Direction, HistoryView, LeaseView, LimitView, QueueLoad, QueueTotals, QueueView,
+    TaskView, WorkerView,
 };
 
 impl Machine {
@@ -270,24 +270,6 @@ impl Machine {
         Some(events)
     }
 
-    /// Returns up to `limit` groups of failures, latest first, of the queues for which
-    /// `is_included` returns true.
-    pub fn failures(
-        &self,
-        task_type: Option<&str>,
-        limit: usize,
-        is_included: impl Fn(&QueueName) -> bool,
-    ) -> Vec<FailureView> {
-        let queues = self.queues.active().filter(|(_, queue)| is_included(&queue.name));
-        let rows = queues.flat_map(|(number, queue)| {
-            self.failures.of_queue(number).map(|row| (&queue.name, row))
-        });
-        let mut rows: Vec<_> =
-            rows.filter(|(_, row)| task_type.is_none_or(|only| row.task_type == only)).collect();
-        rows.sort_unstable_by_key(|(_, row)| (Reverse(row.last_at_ms), row.queue, row.slot));
-        rows.into_iter().take(limit).map(failure_view).collect()
-    }
-
     pub fn worker(&self, name: &str) -> Option<WorkerView<'_>> {
         let session = self.queues.workers.session(name)?;
         self.queues.workers.get(session).map(|worker| worker_view(session, worker))
@@ -361,20 +343,6 @@ fn within_body<T>(items: impl Iterator<Item = T>, bytes: impl Fn(&T) -> u64) -> 
 
 const fn api_key_view<'a>((name, settings): (&'a str, &'a ApiKeySettings)) -> ApiKeyView<'a> {
     ApiKeyView { name, settings }
-}
-
-fn failure_view((queue, row): (&QueueName, &FailureRow)) -> FailureView {
-    FailureView {
-        id: failure_id(queue.as_str(), &row.task_type, &row.error),
-        queue: queue.clone(),
-        task_type: Some(row.task_type.clone()).filter(|task_type| !task_type.is_empty()),
-        error: row.error.clone(),
-        last_error: Some(row.last_error.clone()).filter(|error| !error.is_empty()),
-        count: row.count,
-        first_at: Timestamp::from_millis(row.first_at_ms),
-        last_at: Timestamp::from_millis(row.last_at_ms),
-        last_task: TaskId::new(row.last_task),
-    }
 }
 
 fn limit_view(name: &str, limit: &Limit) -> LimitView {

@@ -345,10 +345,10 @@ impl Machine {
 
     fn restore_failure(&mut self, row: FailureRow) -> Result<(), String> {
         let FailureRow { queue, slot, .. } = row;
-        if self.queues.get(queue).is_none() {
+        let Some(owner) = self.queues.get(queue) else {
             return Err(format!("the queue {queue} of a failure is missing"));
-        }
-        match self.failures.restore(row) {
+        };
+        match self.failures.insert(owner.name.as_str(), row) {
             true => Ok(()),
             false => Err(format!("the failure {slot} of queue {queue} is stored twice")),
         }

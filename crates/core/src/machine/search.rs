@@ -10,14 +10,14 @@ use ferry_types::limits::SEARCH_STEPS_MAX;
 use ferry_types::{FailureId, QueueName, TaskId};
 
 use super::collections::{Bitmap64, IdSet};
-use super::tables::{Attribute, failure_id, without_numbers};
-use super::task::{Task, error_line};
+use super::tables::Attribute;
+use super::task::Task;
+use crate::Rejection;
 use crate::command::TaskFilter;
 use crate::machine::Machine;
 use crate::rejection::QueueNotFound;
 use crate::state::StateName;
 use crate::view::{Direction, WorkerLeases};
-use crate::{Feature, Rejection};
 
 /// Steps for finding the group of a task's error, which can have thousands of lines.
 const FAILURE_STEPS: usize = 10;
@@ -105,7 +105,7 @@ impl Machine {
                     let cost = candidate.last_error().map_or(0, |_| FAILURE_STEPS);
                     steps += cost;
                     found.examined += cost as u64;
-                    task.take_if(|task| self.failures_of(task).all(|id| id.get() != wanted));
+                    task.take_if(|task| !self.is_in_group(task, FailureId::new(wanted)));
                 }
                 found.ids.extend(task.map(|_| id));
                 found.next = Some(id);
@@ -145,45 +145,6 @@ impl Machine {
             found.next = Some(id);
         }
         Ok(Found { next: None, ..found })
-    }
-
-    /// Returns the group of failures to which the last error of a task belongs.
-    pub fn failure_of_task(&self, id: TaskId) -> Option<FailureId> {
-        self.failures_of(self.known_task(id)?).next()
-    }
-
-    /// Returns the groups of the last error, the likeliest first. A dead letter may have got the error
-    /// in either of its queues.
-    pub(super) fn failures_of<'a>(&'a self, task: &'a Task) -> impl Iterator<Item = FailureId> {
-        // A worker can fail an attempt without reporting an error.
-        let has_failed = matches!(self.outcome(task), StateName::Retrying | StateName::Dead)
-            && !task.waits_for_room();
-        let has_details = self.has(Feature::FailureDetails);
-        let spilled = task.spilled_error();
-        let error = task.last_error().or((has_failed && spilled.is_none()).then_some(""));
-        let error = error.map(|error| without_numbers(error_line(error, has_details), has_details));
-        let died_in = task.died_in().filter(|_| self.has(Feature::DeadLetters));
-        let mut queues = [died_in, self.queues.name(task.queue)];
-        let is_unharmed = matches!(task.state().name(), StateName::Leased | StateName::Succeeded);
-        if task.attempt > u32::from(is_unharmed) || task.replaced_error().is_some() {
-            queues.reverse();
-        }
-        let task_type = task.task_type().unwrap_or_default();
-        queues
-            .into_iter()
-            .filter_map(move |queue| Some(failure_id(queue?, task_type, error.as_ref()?)))
-            .chain(spilled.map(|error| FailureId::new(error.failure)))
-            .chain(spilled.filter(|it| it.repeats_death).and_then(|_| self.replaced_failure(task)))
-    }
-
-    /// Returns the group of the error with which a dead letter has died, if it has had another since.
-    pub(super) fn replaced_failure(&self, task: &Task) -> Option<FailureId> {
-        let error = task.replaced_error()?;
-        if let Some(spilled) = error.spilled {
-            return Some(FailureId::new(spilled.failure));
-        }
-        let line = without_numbers(error_line(error.text.as_deref()?, true), true);
-        Some(failure_id(task.died_in()?, task.task_type().unwrap_or_default(), &line))
     }
 
     /// Returns the tasks that own a unique key, in one queue or in all.

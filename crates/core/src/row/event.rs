@@ -42,7 +42,7 @@ pub struct FailureRow {
     /// Number of the queue, as in its `QueueRow`.
     #[prost(uint32, tag = "1")]
     pub queue: u32,
-    /// Position in the queue's table, from 0.
+    /// Position in the queue's table, from 0. From 50 on, the row has the sum of replaced groups.
     #[prost(uint32, tag = "2")]
     pub slot: u32,
     /// Type of the tasks, or empty if they have none.

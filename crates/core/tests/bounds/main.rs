@@ -6,6 +6,7 @@ mod checked_machine;
 #[path = "../commands/mod.rs"]
 mod commands;
 mod dead_letters;
+mod failures;
 mod lives;
 mod locks;
 mod output;

@@ -104,7 +104,6 @@ impl Reference {
             Action::Nack(nack) => Ok(match self.decline(id, &nack) {
                 Some(state) => accepted(state, attempt - 1),
                 None if nack.lost && !nack.dead => {
-                    self.count_failure(id, nack.error.as_deref());
                     let delay_ms = nack.delay_ms.unwrap_or(0).max(nack.min_delay_ms);
                     let error = nack.error.as_deref().unwrap_or("lease given up");
                     accepted(self.lose_lease(id, error, Some(delay_ms)), attempt)
@@ -228,6 +227,7 @@ impl Reference {
 
     fn lose_lease(&mut self, id: u64, error: &str, delay_ms: Option<u64>) -> StateName {
         let now = self.now;
+        self.count_failure(id, Some(error));
         let standard = self.settings(id).max_lost_leases;
         let row = &mut self.task_mut(id).row;
         row.last_error = Some(error.into());

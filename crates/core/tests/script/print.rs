@@ -336,7 +336,7 @@ pub(crate) fn failures(machine: &Machine, task_type: Option<String>) -> String {
         let task_type = task_type.unwrap_or_default();
         format!("{count} of {task_type:?} in {queue} {error:?} {times} {last_task}")
     };
-    let failures = machine.failures(task_type.as_deref(), 100, |_| true);
+    let failures = machine.failures(task_type.as_deref(), 100, |_| true, Default::default());
     let text: Vec<String> = failures.into_iter().map(failure).collect();
     if text.is_empty() { "nothing".into() } else { text.join("; ") }
 }

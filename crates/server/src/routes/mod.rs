@@ -66,7 +66,7 @@ pub(crate) fn router(process: Arc<ProcessState>) -> Router {
         .on(routes::GET_TASK_HISTORY, tasks::history)
         .on(routes::GET_TASK_RESULT, tasks::result::get)
         .on(routes::WATCH_TASK, tasks::watch::get)
-        .on(routes::LIST_FAILURES, tasks::failures)
+        .on(routes::LIST_FAILURES, tasks::groups::failures)
         .on(routes::SETTLE, leases::settle)
         .on(routes::ACK, leases::ack)
         .on(routes::NACK, leases::nack)

@@ -1,6 +1,7 @@
 //! Tasks: enqueue, read, find, cancel, retry and run now.
 
 pub(super) mod delete;
+pub(super) mod groups;
 pub(super) mod import;
 pub(super) mod records;
 pub(super) mod result;
@@ -10,23 +11,21 @@ use axum::response::Response;
 use bytes::Bytes;
 use ferry_api::headers::TRACEPARENT;
 use ferry_api::{
-    ChangeTaskRequest, ChangeTasksRequest, ChangedTasks, Code, FailureList, RetryRequest,
-    TaskDocument,
+    ChangeTaskRequest, ChangeTasksRequest, ChangedTasks, Code, RetryRequest, TaskDocument,
 };
+use ferry_core::TaskView;
 use ferry_core::command::{Cancel, ChangeTasks, Retry, RetryFrom, RunNow};
-use ferry_core::rejection::QueueNotFound;
 use ferry_core::reply::{Swept, TaskChanged};
-use ferry_core::{Machine, Rejection, TaskView};
-use ferry_types::{LogIndex, Permission, QueueName, TaskId};
+use ferry_types::{LogIndex, QueueName, TaskId};
 use hyper::StatusCode;
 
 use super::writes::Write;
-use crate::access::{self, Grants};
+use crate::access;
 use crate::operations::{
     TypedCommand, change_tasks, count_tasks, existing_task_document, find_tasks, prepare_read,
-    propose_with, read_disk, respond, task_document, with_errors,
+    propose_with, read_disk, task_document, with_errors,
 };
-use crate::request::{ApiRequest, NAME_GRAMMAR, Page, PathParam};
+use crate::request::{ApiRequest, Page, PathParam};
 use crate::response::{ApiError, Exit};
 use crate::state::Services;
 use crate::translate::{self, TaskSearch};
@@ -133,35 +132,6 @@ pub(super) async fn history(
     events.retain(|event| event.index <= until);
     let document = translate::history_document(events, services.replica.time_offset());
     Ok(freshness.json(index, &document))
-}
-
-/// `GET /v1/failures`.
-pub(super) async fn failures(services: Services, request: ApiRequest) -> Result<Response, Exit> {
-    let only: Option<QueueName> = request.query.parsed("queue", NAME_GRAMMAR)?;
-    let (task_type, limit) = (request.query.get("type"), Page::parse(&request)?.limit);
-    let select = |machine: &Machine, grants: &Grants<'_>| {
-        if let Some(queue) = &only {
-            grants.check(Permission::Read, queue.as_str())?;
-            if machine.queue(queue.as_str()).is_none() {
-                return Ok(None);
-            }
-        }
-        let is_included = |queue: &QueueName| match &only {
-            Some(only) => queue == only,
-            None => grants.allows(Permission::Read, queue.as_str()),
-        };
-        Ok(Some(machine.failures(task_type, limit, is_included)))
-    };
-    respond(&services, &request, select, |views| {
-        let not_found = || {
-            let queue = only.as_ref().map(ToString::to_string).unwrap_or_default();
-            Rejection::QueueNotFound(QueueNotFound { queue })
-        };
-        let views = views.ok_or_else(not_found)?;
-        let document = |view| translate::failure_document(view, services.replica.time_offset());
-        Ok(FailureList { failures: views.into_iter().map(document).collect() })
-    })
-    .await
 }
 
 /// `DELETE /v1/tasks/{task}`: cancels a task.

@@ -22,7 +22,7 @@ const INVISIBLE: &str = "LostLeases ErrorHistory TextBytes Search UnregisteredDr
     TableShares WorkerOwners NumberedKeys FirstStart DeadLetters WorkerReplies SplitRequests \
     PastLeases RealAges CrowdedLocks Retiming LeaseQueues NumberedNodeKeys FreeFailureTasks \
     DeletedBuckets DurableReturns KeptUniqueKeys Histories JobKeys RetiredChildren Reservations \
-    FreshPayloads Retentions Prefetch";
+    FreshPayloads Retentions Prefetch FailureSums";
 
 /// Creates each example in a queue with its name. Panics if a [`ferry_core::Feature`] has none.
 pub async fn use_all(client: &Client) {

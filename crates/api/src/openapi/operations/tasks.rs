@@ -116,8 +116,7 @@ pub(super) fn tasks() -> Vec<Operation> {
         read(
             LIST_FAILURES,
             "listFailures",
-            "List the errors of failed attempts. Similar errors are counted together. Leases that \
-             ended without a response of the worker are not included.",
+            "List the errors of failed attempts. Similar errors are counted together.",
         )
         .query::<FailuresQuery>()
         .returns::<FailureList>(200)

@@ -195,11 +195,11 @@ impl ApplyContext<'_> {
     pub(crate) fn count_failures(&mut self) {
         for failure in std::mem::take(&mut self.changes.failed_attempts) {
             let queue = failure.queue;
-            if self.machine.queues.get(queue).is_some() {
-                let has_details = self.machine.has(Feature::FailureDetails);
-                let now_ms = self.machine.counters.now_ms;
-                let slot = self.machine.failures.add(failure, now_ms, has_details);
-                self.changes.failures.insert((queue, slot));
+            if let Some(owner) = self.machine.queues.get(queue) {
+                let (now_ms, level) = (self.machine.counters.now_ms, self.machine.format_level());
+                let has = |feature: Feature| level >= feature.level();
+                let slots = self.machine.failures.add(failure, owner.name.as_str(), now_ms, has);
+                self.changes.failures.extend(slots.into_iter().flatten().map(|slot| (queue, slot)));
             }
         }
     }

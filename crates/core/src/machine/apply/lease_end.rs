@@ -192,6 +192,9 @@ impl ApplyContext<'_> {
             && !self.is_last_attempt(id, CountsAs::LostLease);
         let place = yields.then_some(self.machine.counters.next_task);
         self.machine.counters.next_task += u64::from(yields);
+        if self.machine.has(Feature::FailureSums) {
+            self.note_failure(id, Some(error));
+        }
         let (error, event) = (Some(error), Some(EventName::LeaseExpired));
         let particulars = Particulars { delay_ms, error, event, ..Particulars::default() };
         self.end_lease(id, LeaseEnd::Lost, particulars, |task| {

@@ -180,7 +180,7 @@ impl ApplyContext<'_> {
         self.deleted_queues.push(queue.name.clone());
         self.machine.queues.delete(number);
         self.machine.stats.remove(&number);
-        let slots = self.machine.failures.remove_queue(number);
+        let slots = self.machine.failures.remove_queue(number, name);
         self.work.add(TASK_STEPS * slots.len() as u64);
         self.changes.failures.extend(slots.into_iter().map(|slot| (number, slot)));
         self.changes.queues.insert(number);

@@ -188,7 +188,9 @@ impl ApplyContext<'_> {
             return Ok(accepted(lease.task, state, attempt - 1));
         }
         let state = if nack.lost && !nack.dead {
-            self.note_failure(lease.task, nack.short_error());
+            if !self.machine.has(Feature::FailureSums) {
+                self.note_failure(lease.task, nack.short_error());
+            }
             let error = nack.short_error().unwrap_or(GIVEN_UP);
             self.lose_lease(lease.task, error, Some(nack.delay_or(|| 0)))
         } else {

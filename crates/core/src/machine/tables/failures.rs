@@ -1,8 +1,10 @@
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_types::FailureId;
 use ferry_types::limits::FAILURES_MAX;
 
+use crate::Feature;
 use crate::machine::collections::FixedHash;
 use crate::row::FailureRow;
 
@@ -30,32 +32,68 @@ pub(crate) struct Failure {
     pub(crate) error: String,
 }
 
+/// The slots of a queue from this one on have the sums of its replaced groups, by type.
+const FIRST_SUM: u32 = FAILURES_MAX as u32;
+/// Once this slot is taken, further types share the sum of the tasks without a type.
+const LAST_SUM: u32 = 2 * FIRST_SUM - 1;
+
 /// The failures of all queues, grouped by task type and error.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Failures {
     /// By queue number and slot.
     rows: BTreeMap<(u32, u32), FailureRow>,
+    /// The id, queue number and slot of each row.
+    ids: BTreeSet<(FailureId, u32, u32)>,
+}
+
+impl FailureRow {
+    /// Returns true if the row counts the errors that have no row of their own.
+    pub(crate) const fn is_sum(&self) -> bool {
+        self.slot >= FIRST_SUM
+    }
+
+    pub(crate) fn id(&self, queue: &str) -> FailureId {
+        match self.is_sum() {
+            true => sum_id(queue, &self.task_type),
+            false => failure_id(queue, &self.task_type, &self.error),
+        }
+    }
+
+    /// Returns a row for errors that have none of their own, which counts nothing yet.
+    pub(crate) fn sum(queue: u32, task_type: &str) -> Self {
+        let (slot, task_type, first_at_ms) = (FIRST_SUM, task_type.into(), u64::MAX);
+        Self { queue, slot, task_type, first_at_ms, ..Self::default() }
+    }
 }
 
 impl Failures {
-    /// Counts a failure. Returns the slot of the changed row. `has_details` is true from
-    /// [`Feature::FailureDetails`](crate::Feature::FailureDetails) on.
-    pub(crate) fn add(&mut self, failure: Failure, now_ms: u64, has_details: bool) -> u32 {
+    /// Counts a failure in the queue with this name. Returns the slots of the changed rows.
+    pub(crate) fn add(
+        &mut self,
+        failure: Failure,
+        name: &str,
+        now_ms: u64,
+        has: impl Fn(Feature) -> bool,
+    ) -> [Option<u32>; 2] {
         let Failure { queue, task, task_type, error: line } = failure;
+        let has_details = has(Feature::FailureDetails);
         let error = without_numbers(&line, has_details);
         let last_error = if has_details && line != error { line } else { String::new() };
-        let rows = self.rows.range_mut((queue, 0)..=(queue, u32::MAX)).map(|(_, row)| row);
-        let (mut len, mut oldest) = (0, (u64::MAX, 0));
-        for row in rows {
+        let mut slot = 0;
+        for (_, row) in self.rows.range_mut((queue, 0)..(queue, FIRST_SUM)) {
             if row.task_type == task_type && row.error == error {
                 (row.count, row.last_at_ms, row.last_task) = (row.count + 1, now_ms, task);
                 row.last_error = last_error;
-                return row.slot;
+                return [Some(row.slot), None];
             }
-            len += 1;
-            oldest = oldest.min((row.last_at_ms, row.slot));
+            slot += 1;
         }
-        let slot = if (len as usize) < FAILURES_MAX { len } else { oldest.1 };
+        let mut sum = None;
+        if slot == FIRST_SUM {
+            slot = self.slot_to_replace(queue, has(Feature::FailureSums));
+            let replaced = self.remove(name, (queue, slot)).filter(|_| has(Feature::FailureSums));
+            sum = replaced.map(|row| self.add_to_sum(name, row));
+        }
         let (count, first_at_ms, last_at_ms, last_task) = (1, now_ms, now_ms, task);
         let row = FailureRow {
             queue,
@@ -68,17 +106,75 @@ impl Failures {
             last_task,
             last_error,
         };
-        self.rows.insert((queue, slot), row);
+        self.insert(name, row);
+        [Some(slot), sum]
+    }
+
+    /// Returns the least recent group. With `by_type`, it is of the type with the most groups, so that
+    /// errors which name their customers do not push out those of other types.
+    fn slot_to_replace(&self, queue: u32, by_type: bool) -> u32 {
+        let groups = || self.rows.range((queue, 0)..(queue, FIRST_SUM)).map(|(_, row)| row);
+        let mut counts = BTreeMap::<&str, u32>::new();
+        for row in groups().filter(|_| by_type) {
+            *counts.entry(&row.task_type).or_default() += 1;
+        }
+        let rank = |row: &&FailureRow| (Reverse(counts.get(&*row.task_type)), row.last_at_ms);
+        groups().min_by_key(rank).map_or(0, |row| row.slot)
+    }
+
+    fn add_to_sum(&mut self, name: &str, replaced: FailureRow) -> u32 {
+        let (queue, task_type) =
+            (replaced.queue, self.sum_type(replaced.queue, &replaced.task_type));
+        let found = self.sums(queue).find(|row| row.task_type == task_type).cloned();
+        let mut sum = found.unwrap_or_else(|| {
+            let slot = self.sums(queue).last().map_or(FIRST_SUM, |row| row.slot + 1);
+            FailureRow { slot, ..FailureRow::sum(queue, task_type) }
+        });
+        sum.count += replaced.count;
+        sum.first_at_ms = sum.first_at_ms.min(replaced.first_at_ms);
+        if replaced.last_at_ms >= sum.last_at_ms {
+            (sum.last_at_ms, sum.last_task) = (replaced.last_at_ms, replaced.last_task);
+            sum.last_error =
+                if replaced.last_error.is_empty() { replaced.error } else { replaced.last_error };
+        }
+        let slot = sum.slot;
+        self.insert(name, sum);
         slot
     }
 
-    /// Returns false if the row was already there.
-    pub(crate) fn restore(&mut self, row: FailureRow) -> bool {
+    fn sums(&self, queue: u32) -> impl Iterator<Item = &FailureRow> {
+        self.rows.range((queue, FIRST_SUM)..=(queue, u32::MAX)).map(|(_, row)| row)
+    }
+
+    /// Returns the type of the sum that counts the errors of a type.
+    pub(crate) fn sum_type<'a>(&self, queue: u32, task_type: &'a str) -> &'a str {
+        let is_full = self.rows.contains_key(&(queue, LAST_SUM));
+        if is_full && self.sums(queue).all(|row| row.task_type != task_type) {
+            ""
+        } else {
+            task_type
+        }
+    }
+
+    /// Returns false if the slot was taken.
+    pub(crate) fn insert(&mut self, name: &str, row: FailureRow) -> bool {
+        self.ids.insert((row.id(name), row.queue, row.slot));
         self.rows.insert((row.queue, row.slot), row).is_none()
+    }
+
+    fn remove(&mut self, name: &str, (queue, slot): (u32, u32)) -> Option<FailureRow> {
+        let row = self.rows.remove(&(queue, slot))?;
+        self.ids.remove(&(row.id(name), queue, slot));
+        Some(row)
     }
 
     pub(crate) fn get(&self, queue: u32, slot: u32) -> Option<&FailureRow> {
         self.rows.get(&(queue, slot))
+    }
+
+    pub(crate) fn find(&self, id: FailureId) -> Option<&FailureRow> {
+        let (_, queue, slot) = self.ids.range((id, 0, 0)..=(id, u32::MAX, u32::MAX)).next()?;
+        self.get(*queue, *slot)
     }
 
     pub(crate) fn of_queue(&self, queue: u32) -> impl Iterator<Item = &FailureRow> {
@@ -86,9 +182,9 @@ impl Failures {
     }
 
     /// Removes the rows of a queue. Returns their slots.
-    pub(crate) fn remove_queue(&mut self, queue: u32) -> Vec<u32> {
+    pub(crate) fn remove_queue(&mut self, queue: u32, name: &str) -> Vec<u32> {
         let slots: Vec<u32> = self.of_queue(queue).map(|row| row.slot).collect();
-        slots.iter().for_each(|slot| drop(self.rows.remove(&(queue, *slot))));
+        slots.iter().for_each(|slot| drop(self.remove(name, (queue, *slot))));
         slots
     }
 }
@@ -96,6 +192,11 @@ impl Failures {
 /// Returns the id of a group. `error` has no numbers. Part of the format: a change needs a feature.
 pub(crate) fn failure_id(queue: &str, task_type: &str, error: &str) -> FailureId {
     FailureId::new(FixedHash::default().text(queue).text(task_type).text(error).finish())
+}
+
+/// Returns the id of a sum. The error of a group has no line break.
+pub(crate) fn sum_id(queue: &str, task_type: &str) -> FailureId {
+    failure_id(queue, task_type, "\n")
 }
 
 /// Replaces each word that contains a digit by `#`, so that errors about different ids are equal.
@@ -170,7 +271,7 @@ mod tests {
             for error in ["HTTP 404 for u1", "HTTP 500 for u2", "HTTP 404 for u3"].map(String::from)
             {
                 let failure = Failure { queue: 7, task: 1, task_type: String::new(), error };
-                failures.add(failure, 0, has_details);
+                failures.add(failure, "q", 0, |_| has_details);
             }
             let text = |row: &FailureRow| format!("{} {}|{}", row.count, row.error, row.last_error);
             failures.of_queue(7).map(text).collect::<Vec<_>>()
@@ -181,17 +282,19 @@ mod tests {
     }
 
     #[test]
-    fn a_new_failure_replaces_the_least_recent_one() {
-        let mut failures = Failures::default();
-        let letters = |number: usize| "x".repeat(number);
-        let failure = |error| Failure { queue: 7, task: 1, task_type: String::new(), error };
-        for number in 0..FAILURES_MAX {
-            assert_eq!(failures.add(failure(letters(number)), number as u64, true), number as u32);
-        }
-        assert_eq!(failures.add(failure(letters(0)), 100, true), 0);
-        assert_eq!(failures.add(failure("new".into()), 101, true), 1);
-        assert_eq!(failures.of_queue(7).count(), FAILURES_MAX);
-        assert_eq!(failures.get(7, 0).map(|row| row.count), Some(2));
-        assert_eq!(failures.get(7, 1).map(|row| row.error.as_str()), Some("new"));
+    fn a_new_failure_replaces_the_least_recent_one_of_the_type_with_the_most() {
+        let rows = |has_sums| {
+            let mut failures = Failures::default();
+            let others = (0..FAILURES_MAX).map(|number| ("send", "x".repeat(number)));
+            for (now_ms, (task_type, error)) in
+                (0..).zip([("rare", "old".into())].into_iter().chain(others))
+            {
+                let failure = Failure { queue: 7, task: 1, task_type: task_type.into(), error };
+                failures.add(failure, "q", now_ms, |it| has_sums || it != Feature::FailureSums);
+            }
+            let count: u64 = failures.of_queue(7).map(|row| row.count).sum();
+            (count, failures.of_queue(7).any(|row| row.task_type == "rare"))
+        };
+        assert_eq!([rows(false), rows(true)], [(50, false), (51, true)]);
     }
 }

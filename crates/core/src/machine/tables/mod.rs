@@ -20,7 +20,7 @@ mod workflows;
 pub(crate) use api_keys::ApiKeys;
 pub(crate) use attributes::Attribute;
 pub(crate) use audit_log::AuditLog;
-pub(crate) use failures::{Failure, Failures, failure_id, without_numbers};
+pub(crate) use failures::{Failure, Failures, failure_id, sum_id, without_numbers};
 pub(crate) use idempotency::{CachedReply, IdempotencyCache, Namespace};
 pub(crate) use leaders::Leaders;
 pub(crate) use room::Origin;

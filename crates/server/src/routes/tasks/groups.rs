@@ -1,0 +1,74 @@
+//! Counts tasks by failure and by key, in steps, so that the state is never locked for long.
+
+use axum::response::Response;
+use ferry_api::FailureList;
+use ferry_core::rejection::QueueNotFound;
+use ferry_core::{Machine, Rejection};
+use ferry_types::limits::TASKS_GROUPED_DEFAULT;
+use ferry_types::{Permission, QueueName};
+
+use crate::access::{self, Grants};
+use crate::operations::prepare_read;
+use crate::request::{ApiRequest, NAME_GRAMMAR, Page};
+use crate::response::{ApiError, Exit};
+use crate::state::Services;
+use crate::translate;
+
+/// `GET /v1/failures`.
+pub(in crate::routes) async fn failures(
+    services: Services,
+    request: ApiRequest,
+) -> Result<Response, Exit> {
+    let only: Option<QueueName> = request.query.parsed("queue", NAME_GRAMMAR)?;
+    let (task_type, limit) = (request.query.get("type"), Page::parse(&request)?.limit);
+    let is_included = |grants: &Grants<'_>, queue: &QueueName| {
+        only.as_ref().is_none_or(|only| queue == only)
+            && grants.allows(Permission::Read, queue.as_str())
+    };
+    let freshness = prepare_read(&services, &request).await?;
+    only.iter().try_for_each(|queue| check_queue(&services, &request, queue))?;
+    let mut counts = access::view(&services, &request, |_, machine, grants| {
+        Ok(machine.failures_to_count(task_type, |queue| is_included(grants, queue)))
+    })?;
+    let step =
+        |machine: &Machine| (!counts.is_complete()).then(|| machine.count_failures(&mut counts));
+    count_in_steps(&services, &request, step).await?;
+    let partly_counted = !counts.is_complete();
+    let (index, views) = access::view(&services, &request, |index, machine, grants| {
+        Ok((index, machine.failures(task_type, limit, |queue| is_included(grants, queue), counts)))
+    })?;
+    let document = |view| translate::failure_document(view, services.replica.time_offset());
+    let failures = views.into_iter().map(document).collect();
+    Ok(freshness.json(index, &FailureList { failures, partly_counted }))
+}
+
+fn check_queue(
+    services: &Services,
+    request: &ApiRequest,
+    queue: &QueueName,
+) -> Result<(), ApiError> {
+    access::view(services, request, |index, machine, grants| {
+        grants.check(Permission::Read, queue.as_str())?;
+        let missing = || Rejection::QueueNotFound(QueueNotFound { queue: queue.as_str().into() });
+        machine.has_queue(queue.as_str()).ok_or_else(|| ApiError::rejected(&missing(), index))
+    })
+}
+
+/// Repeats `step`, which returns the number of counted tasks, until it has nothing left to count or the
+/// request has had enough.
+async fn count_in_steps(
+    services: &Services,
+    request: &ApiRequest,
+    mut step: impl FnMut(&Machine) -> Option<usize>,
+) -> Result<(), ApiError> {
+    let max = request.query.parsed("count_max", "a number of tasks")?;
+    let mut left: u64 = max.unwrap_or(TASKS_GROUPED_DEFAULT);
+    while left > 0
+        && request.remaining() > request.timeout / 2
+        && let Some(count) = services.replica.view(|_, machine| step(machine))
+    {
+        left = left.saturating_sub(count as u64);
+        tokio::task::yield_now().await;
+    }
+    Ok(())
+}
