@@ -126,6 +126,15 @@ routes! {
     "/v1/queues/{queue}/resume" {
         RESUME_QUEUE = Post, Queue(Manage);
     }
+    "/v1/queues/{queue}/keys" {
+        LIST_KEYS = Get, Queue(Read);
+    }
+    "/v1/queues/{queue}/keys/pause" {
+        PAUSE_KEY = Post, Queue(Manage);
+    }
+    "/v1/queues/{queue}/keys/resume" {
+        RESUME_KEY = Post, Queue(Manage);
+    }
     "/v1/queues/{queue}/purge" {
         PURGE = Post, Queue(Manage);
     }

@@ -123,6 +123,8 @@ pub enum Feature {
     Prefetch,
     /// The table of failures includes lost leases, and keeps the counts of the groups that it replaces.
     FailureSums,
+    /// A queue can be paused for one key.
+    PausedKeys,
 }
 
 impl Feature {
@@ -176,7 +178,8 @@ impl Feature {
             | Self::Retentions
             | Self::Precedence
             | Self::Prefetch
-            | Self::FailureSums => 5,
+            | Self::FailureSums
+            | Self::PausedKeys => 5,
         }
     }
 }
@@ -207,6 +210,7 @@ impl Command {
             Self::Settle(Settle { items }) | Self::Dequeue(Dequeue { settle: items, .. }) => {
                 items.iter().find_map(of_item)
             }
+            Self::PauseQueue(pause) if pause.key.is_some() => Some(Feature::PausedKeys),
             Self::Retry(retry) if retry.records != 0 => Some(Feature::Compensation),
             Self::ChangeTasks(change) if change.records != 0 => Some(Feature::Compensation),
             Self::PutSchedule(put) if put.settings.catch_up() == CatchUp::Outages => {
@@ -263,6 +267,7 @@ impl fmt::Display for Feature {
             Self::JobKeys => out.write_str("importing tasks with their job keys"),
             Self::Compensation => out.write_str("a retry that keeps or discards records"),
             Self::Precedence => out.write_str("a task type with handlers or another queue"),
+            Self::PausedKeys => out.write_str("pausing a key"),
             behaviour => write!(out, "{behaviour:?}"),
         }
     }

@@ -71,6 +71,7 @@ pub use lease_end::{CountsAs, LeaseEnd, LeaseRule, NextState};
 pub use machine::dead_letter::Death;
 pub use machine::memory::{RoomLine, Usage};
 pub use machine::query::failures::{FailureCounts, FailureView};
+pub use machine::query::keys::{KeyCounts, KeyView};
 pub use machine::restore::RestoreBuilder;
 pub use machine::{Applied, Machine, Outcome};
 pub use rejection::Rejection;

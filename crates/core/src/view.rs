@@ -156,6 +156,8 @@ pub enum Hold {
     Reserved(TaskId),
     /// The queue is paused.
     Paused,
+    /// The queue is paused for this key.
+    PausedKey(String),
     /// The queue has this number of leases, which is its maximum.
     Concurrency(u64),
     /// The rate limit of the queue allows the next lease at this time.

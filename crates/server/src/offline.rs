@@ -96,7 +96,11 @@ impl StoredCluster {
     /// Returns all queues, sorted by name.
     pub fn queues(&self) -> Vec<QueueDocument> {
         let views = self.opened.machine.queues(None, QUEUES_MAX);
-        views.into_iter().map(|view| translate::queue_document(view, self.now)).collect()
+        let documents = views.into_iter().map(|view| QueueDocument {
+            paused_keys: self.opened.machine.paused_keys(view.name.as_str()),
+            ..translate::queue_document(view, self.now)
+        });
+        documents.collect()
     }
 
     /// Returns a task without the parts that are on disk.

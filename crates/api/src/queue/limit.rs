@@ -120,6 +120,9 @@ pub struct LimitDocument {
     pub max_concurrency: Option<u64>,
     /// The maximum rate at which matching tasks are leased.
     pub rate: Option<Rate>,
+    /// True if the limit is the pause of a key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
     /// The number of matching tasks that are leased now.
     pub leased: u64,
 }

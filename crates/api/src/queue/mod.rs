@@ -3,6 +3,7 @@
 
 mod assign;
 mod forecast;
+mod keys;
 mod limit;
 mod sweep;
 mod types;
@@ -23,6 +24,7 @@ use crate::{InvalidField, RetryPolicy, WaitsFor, json};
 
 pub use assign::*;
 pub use forecast::*;
+pub use keys::*;
 pub use limit::*;
 pub use sweep::*;
 pub use types::TaskDefaults;
@@ -222,6 +224,10 @@ pub struct QueueDocument {
     /// True while the queue is paused, so that none of its tasks are leased.
     #[serde(default)]
     pub paused: bool,
+    /// The keys for which it is paused. Left out without the permission `read`, and in responses that
+    /// change the queue.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub paused_keys: Vec<String>,
     /// The number of tasks in each state.
     pub counts: StateCounts,
     /// The size of all unfinished tasks in bytes, as `max_bytes` counts it.
@@ -343,6 +349,7 @@ mod tests {
             queue: "mail".parse().expect("valid"),
             settings: QueueSettings::default(),
             paused: false,
+            paused_keys: Vec::new(),
             counts: StateCounts { ready: 2, ..Default::default() },
             bytes: 10,
             oldest_ready_age_ms: Some(7),

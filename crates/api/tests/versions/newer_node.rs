@@ -30,7 +30,7 @@ fn response_reader(name: &str) -> Reader {
         ScheduleDocument ScheduleList SettleResponse Settled SubmittedWorkflow TaskDocument
         TaskHistory TaskList TransactionResponse WorkerDocument WorkerList WorkflowDocument
         WorkflowList WorkflowResults WorkflowStatus WritesResponse ImportResponse Moved RecordList
-        MoveList Declared EnqueuedTask WatchEvent TypeList TypeHistory Permissions
+        MoveList Declared EnqueuedTask WatchEvent TypeList TypeHistory Permissions KeyList
     }
 }
 
@@ -43,7 +43,7 @@ fn request_reader(name: &str) -> Reader {
         DequeueRequest ExtendRequest LimitSettings NackRequest NewTask PurgeRequest QueueSettings
         MoveRequest RedriveRequest ReleaseRequest ScheduleSettings SettleRequest TaskBatch TransactionRequest
         SetTime TransferLeader WorkerSettings WorkflowRequest WritesRequest ImportRequest Declaration
-        StoredBackup SignalRequest ChildrenRequest RetryRequest RetryChildrenRequest
+        StoredBackup SignalRequest ChildrenRequest RetryRequest RetryChildrenRequest KeyRequest
     }
 }
 

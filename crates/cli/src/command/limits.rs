@@ -110,14 +110,14 @@ fn table(limits: &[Document<LimitDocument>]) -> String {
     let headings = ["LIMIT", "QUEUE", "KEY", "TYPE", "LEASED", "MAX CONCURRENCY", "RATE", "BURST"];
     let mut table = Table::new(&headings);
     for document in limits {
-        let LimitDocument { limit, scope, max_concurrency, rate, leased } = &**document;
+        let LimitDocument { limit, scope, max_concurrency, rate, paused, leased } = &**document;
         table.row(vec![
             limit.to_string(),
             cell(scope.queue.as_ref()),
             cell(scope.key.as_ref()),
             cell(scope.task_type.as_ref()),
             leased.to_string(),
-            cell(*max_concurrency),
+            if *paused { "paused".into() } else { cell(*max_concurrency) },
             cell(rate.and_then(|rate| Frequency::from_per_second(rate.per_second))),
             cell(rate.and_then(|rate| rate.burst)),
         ]);

@@ -1,3 +1,4 @@
+mod keys;
 mod settings;
 mod table;
 
@@ -27,6 +28,8 @@ use table::table;
   ferry queues put mail --max-attempts 5 --lease 1m
   ferry queues set mail --rate 100/m --reset max-tasks
   ferry queues pause mail
+  ferry queues pause mail --key acme
+  ferry queues keys mail
   ferry queues redrive mail --error timeout --dry-run
   ferry queues purge mail dead
   ferry queues delete mail --force")]
@@ -52,19 +55,27 @@ enum Action {
     Pause {
         /// Queue name
         queue: QueueName,
+        /// Only the tasks with this key
+        #[arg(long)]
+        key: Option<String>,
     },
     /// Resume a paused queue
     Resume {
         /// Queue name
         #[arg(required_unless_present = "all")]
         queue: Option<QueueName>,
-        /// Resume every paused queue
+        /// Resume this paused key instead
+        #[arg(long, conflicts_with = "all")]
+        key: Option<String>,
+        /// Resume every paused queue; paused keys stay paused
         #[arg(long, conflicts_with = "queue")]
         all: bool,
         /// With --all, leave these queues paused; separated by commas
         #[arg(long, value_name = "QUEUE", value_delimiter = ',', conflicts_with = "queue")]
         except: Vec<QueueName>,
     },
+    /// Count the unfinished and dead tasks of a queue by key; paused keys come first, then the largest
+    Keys(keys::Keys),
     /// Remove tasks from a queue; leased tasks stay
     Purge(Purge),
     /// Make dead tasks ready again and reset their attempts
@@ -104,7 +115,19 @@ impl Queues {
             Action::Show { queue } => output.show_response(client.queue(&queue)).await,
             Action::Put(put) => put.run(global).await,
             Action::Set(set) => set.run(global).await,
-            Action::Pause { queue } => {
+            Action::Keys(keys) => keys.run(global).await,
+            Action::Pause { queue, key: Some(key) } => {
+                let done = format!("paused the key {key} in {queue}; running tasks continue");
+                confirm(client.pause_key(&queue, &key), done).await
+            }
+            Action::Resume { queue: Some(queue), key: Some(key), .. } => {
+                confirm(
+                    client.resume_key(&queue, &key),
+                    format!("resumed the key {key} in {queue}"),
+                )
+                .await
+            }
+            Action::Pause { queue, key: None } => {
                 let paused = fetch(client.pause_queue(&queue)).await?;
                 output.show(&paused, |_| format!("paused {queue}; running tasks continue"))
             }

@@ -1,8 +1,8 @@
 use ferry_api::{
-    ForecastDocument, ForecastQuery, LimitDocument, LimitList, LimitSettings, MoveList,
-    MoveRequest, Moved, PageQuery, PurgeRequest, Purged, PurgedState, QueueDocument, QueueList,
-    QueueSettings, RedriveRequest, Redriven, ScheduleDocument, ScheduleList, ScheduleSettings,
-    read_response, routes,
+    ForecastDocument, ForecastQuery, KeyList, KeyRequest, KeysQuery, LimitDocument, LimitList,
+    LimitSettings, MoveList, MoveRequest, Moved, PageQuery, PurgeRequest, Purged, PurgedState,
+    QueueDocument, QueueList, QueueSettings, RedriveRequest, Redriven, ScheduleDocument,
+    ScheduleList, ScheduleSettings, read_response, routes,
 };
 use ferry_types::{LimitName, QueueName, ScheduleName};
 use serde::Serialize;
@@ -62,6 +62,21 @@ impl Client {
     /// Pauses a queue: none of its tasks are leased until it is resumed.
     pub fn pause_queue(&self, queue: &QueueName) -> Request<QueueDocument> {
         self.act(routes::PAUSE_QUEUE, queue.as_str())
+    }
+
+    /// Counts the unfinished and dead tasks of a queue by key.
+    pub fn keys(&self, queue: &QueueName, query: &KeysQuery) -> Request<KeyList> {
+        self.read(routes::LIST_KEYS, Some(queue.as_str()), query)
+    }
+
+    /// Pauses the tasks of a queue that have a key. The others run on.
+    pub fn pause_key(&self, queue: &QueueName, key: &str) -> Request<()> {
+        self.write(routes::PAUSE_KEY, Some(queue.as_str()), &key_request(key))
+    }
+
+    /// Resumes a paused key.
+    pub fn resume_key(&self, queue: &QueueName, key: &str) -> Request<()> {
+        self.write(routes::RESUME_KEY, Some(queue.as_str()), &key_request(key))
     }
 
     /// Resumes a paused queue, so that its tasks can be leased again.
@@ -172,4 +187,10 @@ fn keep_unknown(queue: &mut QueueDocument, json: &Value) -> serde_json::Result<(
     let unknown = all.filter(|(name, _)| known.get(name).is_none());
     queue.settings.unknown = unknown.map(|(name, it)| (name.clone(), it.clone())).collect();
     Ok(())
+}
+
+fn key_request(key: &str) -> KeyRequest {
+    let mut request = KeyRequest::default();
+    request.key = key.into();
+    request
 }

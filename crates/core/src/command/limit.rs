@@ -21,6 +21,9 @@ pub struct LimitSettings {
     /// Maximum rate of new leases.
     #[prost(message, optional, tag = "3")]
     pub rate: Option<Rate>,
+    /// True if no task is leased. Only `PauseQueue` sets it, with a queue and a key as the scope.
+    #[prost(bool, tag = "4")]
+    pub paused: bool,
 }
 
 /// Selects tasks that match all given fields. An empty scope matches none.

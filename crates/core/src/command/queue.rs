@@ -172,6 +172,9 @@ pub struct PauseQueue {
     /// True to pause, false to resume.
     #[prost(bool, tag = "2")]
     pub paused: bool,
+    /// If set, only the tasks with this key are meant. A named limit stores their pause.
+    #[prost(string, optional, tag = "3")]
+    pub key: Option<String>,
 }
 
 /// Exponential backoff with jitter: `initial * multiplier^(attempt - 1)`, at most `max`, then

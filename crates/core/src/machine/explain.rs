@@ -88,6 +88,11 @@ impl Machine {
         if queue.paused {
             return Some(Hold::Paused);
         }
+        if let Some(key) =
+            task.key().filter(|it| self.queues.limits.is_paused(queue.name.as_str(), it))
+        {
+            return Some(Hold::PausedKey(key.into()));
+        }
         if let Some(max) = queue.settings.max_concurrency.filter(|max| queue.leased() >= *max) {
             return Some(Hold::Concurrency(max));
         }

@@ -1,6 +1,7 @@
 //! Read-only queries for other crates.
 
 pub(crate) mod failures;
+pub(crate) mod keys;
 mod records;
 mod schedules;
 mod types;

@@ -51,7 +51,7 @@ fn classes_are_limited_from_level_2() {
 #[test]
 fn tasks_that_cannot_run_keep_no_free_lock_from_others() {
     let mut node = crowded(2);
-    node.accept(Command::PauseQueue(PauseQueue { queue: "early".into(), paused: true }));
+    node.accept(Command::PauseQueue(PauseQueue { queue: "early".into(), paused: true, key: None }));
     assert_eq!(node.machine().hold_of_queue("late"), Some(Hold::CrowdedLock("0".into())));
     node.entry.level = 3;
     node.accept(enqueue("last", [locking(0, 0..2)]));

@@ -24,7 +24,7 @@ fn starved(seed: u64, level: u32) -> usize {
         settings.rate = rate;
     } else {
         let scope = LimitScope { queue: Some("q".into()), ..LimitScope::default() };
-        let settings = LimitSettings { scope, rate, max_concurrency: None };
+        let settings = LimitSettings { scope, rate, max_concurrency: None, paused: false };
         node.accept(Command::PutLimit(Box::new(PutLimit { limit: "l".into(), settings })));
     }
     node.accept(Command::PutQueue(Box::new(PutQueue {

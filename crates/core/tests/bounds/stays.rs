@@ -59,7 +59,7 @@ fn no_task_stays_if_a_rule_needs_the_end_of_its_lease() {
         settings(QueueSettings { rate, ..QueueSettings::standard() }),
         settings(QueueSettings { key_rate: rate, ..QueueSettings::standard() }),
         settings(QueueSettings { time_limit_ms: Some(10_000), ..QueueSettings::standard() }),
-        Command::PauseQueue(PauseQueue { queue: "q".into(), paused: true }),
+        Command::PauseQueue(PauseQueue { queue: "q".into(), paused: true, key: None }),
         Command::DrainWorker(DrainWorker { worker: "w".into(), resume: false }),
     ];
     for rule in rules {

@@ -164,7 +164,8 @@ impl Shape {
             Limits::PerKey => (LimitScope { key: name, ..all }, 1),
             Limits::Stacked => (LimitScope { queue: Some("q0".into()), ..all }, CONCURRENCY_MAX),
         };
-        let settings = LimitSettings { scope, max_concurrency: Some(max), rate: None };
+        let settings =
+            LimitSettings { scope, max_concurrency: Some(max), rate: None, paused: false };
         Some(Command::PutLimit(Box::new(PutLimit { limit: format!("l{number}"), settings })))
     }
 

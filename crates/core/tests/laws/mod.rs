@@ -108,7 +108,11 @@ fn work_off(mut machine: Machine) -> u64 {
     };
     apply(QUEUES.map(|queue| set_fair(queue, false)).into(), 0);
     apply(
-        QUEUES.map(|it| Command::PauseQueue(PauseQueue { queue: it.into(), paused: false })).into(),
+        QUEUES
+            .map(|it| {
+                Command::PauseQueue(PauseQueue { queue: it.into(), paused: false, key: None })
+            })
+            .into(),
         0,
     );
     apply(

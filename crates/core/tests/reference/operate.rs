@@ -1,6 +1,11 @@
 //! Cancels, retries, purges and redrives tasks, and pauses queues.
 
-use ferry_core::command::{ChangeTask, ChangeTasks, PauseQueue, TaskAction, TaskFilter};
+use std::hash::Hasher;
+
+use ferry_core::command::{
+    ChangeTask, ChangeTasks, DeleteLimit, LimitScope, LimitSettings, PauseQueue, PutLimit,
+    TaskAction, TaskFilter,
+};
 use ferry_core::rejection::{TaskNotFound, WrongState};
 use ferry_core::reply::{QueuePaused, Swept, TaskChanged};
 use ferry_core::row::TaskRow;
@@ -115,6 +120,9 @@ impl Reference {
     }
 
     pub(crate) fn pause(&mut self, pause: PauseQueue) -> Result<Reply, Rejection> {
+        if let Some(key) = pause.key {
+            return self.pause_key(pause.queue, key, pause.paused);
+        }
         let index = self.index;
         let queue = self.queues.get_mut(&pause.queue).ok_or_else(|| not_found(&pause.queue))?;
         if queue.paused && !pause.paused {
@@ -123,6 +131,23 @@ impl Reference {
         queue.paused = pause.paused;
         let status = Some(Box::new(self.status(&pause.queue)));
         Ok(Reply::QueuePaused(QueuePaused { status }))
+    }
+
+    fn pause_key(&mut self, queue: String, key: String, paused: bool) -> Result<Reply, Rejection> {
+        let mut hash = siphasher::sip::SipHasher13::new();
+        hash.write(&[queue.as_bytes(), &[0xff], key.as_bytes(), &[0xff]].concat());
+        let limit = format!("pause-{:016x}", hash.finish());
+        let has_resumed =
+            !paused && self.delete_limit(DeleteLimit { limit: limit.clone() }).is_ok();
+        if !has_resumed && !self.queues.contains_key(&queue) {
+            return Err(not_found(&queue));
+        }
+        if paused {
+            let scope = LimitScope { queue: Some(queue), key: Some(key), task_type: None };
+            let settings = LimitSettings { scope, paused, ..LimitSettings::default() };
+            self.put_limit(PutLimit { limit, settings });
+        }
+        Ok(Reply::QueuePaused(QueuePaused::default()))
     }
 
     pub(crate) fn change_tasks(&mut self, change: &ChangeTasks) -> Result<Reply, Rejection> {

@@ -256,7 +256,7 @@ impl Reference {
 
     fn has_capacity_under(&self, limit: &LimitSettings) -> bool {
         let held = self.tasks.iter().filter(|task| has_lease(task) && matches(&limit.scope, task));
-        limit.max_concurrency.is_none_or(|max| (held.count() as u64) < max)
+        !limit.paused && limit.max_concurrency.is_none_or(|max| (held.count() as u64) < max)
     }
 
     pub(crate) fn not_before(&self, task: &Task) -> u64 {

@@ -93,7 +93,7 @@ pub(crate) fn commands() -> impl Iterator<Item = (&'static str, Entry)> {
         ("command-change-task", Command::ChangeTask(Box::new(tasks::change()))),
         (
             "command-pause-queue",
-            Command::PauseQueue(PauseQueue { queue: "q".into(), paused: true }),
+            Command::PauseQueue(PauseQueue { queue: "q".into(), paused: true, key: None }),
         ),
         ("command-change-tasks", Command::ChangeTasks(Box::new(tasks::change_many()))),
         ("command-transact", Command::Transact(transact())),

@@ -27,7 +27,7 @@ fn limit() -> LimitSettings {
         key: Some("k".into()),
         task_type: Some("type".into()),
     };
-    LimitSettings { scope, max_concurrency: Some(205), rate: Some(RATE) }
+    LimitSettings { scope, max_concurrency: Some(205), rate: Some(RATE), paused: false }
 }
 
 fn options() -> TaskOptions {

@@ -45,8 +45,10 @@ pub(crate) fn proposal(name: &str, text: &str) -> Option<Proposal> {
             run_at_ms: words.duration("run_at"),
             delay_ms: words.duration("delay"),
         })),
-        "pause" => Command::PauseQueue(PauseQueue { queue: words.next(), paused: true }),
-        "resume" => Command::PauseQueue(PauseQueue { queue: words.next(), paused: false }),
+        "pause" => Command::PauseQueue(PauseQueue { queue: words.next(), paused: true, key: None }),
+        "resume" => {
+            Command::PauseQueue(PauseQueue { queue: words.next(), paused: false, key: None })
+        }
         "cancel_tasks" => change_tasks(TaskAction::Cancel, &mut words),
         "retry_tasks" => change_tasks(TaskAction::Retry, &mut words),
         "run_tasks_now" => change_tasks(TaskAction::RunNow, &mut words),
@@ -334,7 +336,10 @@ fn limit(words: &mut Words) -> PutLimit {
         task_type: words.option("type"),
     };
     let max_concurrency = words.parsed("max_concurrency");
-    PutLimit { limit, settings: LimitSettings { scope, max_concurrency, rate: rate(words) } }
+    PutLimit {
+        limit,
+        settings: LimitSettings { scope, max_concurrency, rate: rate(words), paused: false },
+    }
 }
 
 /// Parses `rate=PER_SECOND divisor=N burst=N`, where the last two are optional.

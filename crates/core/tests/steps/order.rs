@@ -79,8 +79,14 @@ pub(crate) fn limit_command() -> impl Strategy<Value = Command> {
     let name = || any_of(&["one", "two", "three"]);
     let scope = (option::of(queue()), option::of(any_key()), option::of(any_type()))
         .prop_map(|(queue, key, task_type)| LimitScope { queue, key, task_type });
-    let settings = (scope, option::of(1..3_u64), option::weighted(0.4, rate()))
-        .prop_map(|(scope, max_concurrency, rate)| LimitSettings { scope, max_concurrency, rate });
+    let settings = (scope, option::of(1..3_u64), option::weighted(0.4, rate())).prop_map(
+        |(scope, max_concurrency, rate)| LimitSettings {
+            scope,
+            max_concurrency,
+            rate,
+            paused: false,
+        },
+    );
     prop_oneof![
         3 => (name(), settings)
             .prop_map(|(limit, settings)| Command::PutLimit(Box::new(PutLimit { limit, settings }))),

@@ -55,7 +55,9 @@ pub(super) fn queue_command() -> impl Strategy<Value = Command> {
     );
     prop_oneof![
         3 => (queue(), prop::bool::weighted(0.3))
-            .prop_map(|(queue, paused)| Command::PauseQueue(PauseQueue { queue, paused })),
+            .prop_map(|(queue, paused)| Command::PauseQueue(PauseQueue { queue, paused, key: None })),
+        2 => (queue(), any::<bool>(), order::key())
+            .prop_map(|(queue, paused, key)| Command::PauseQueue(PauseQueue { queue, paused, key })),
         3 => (filter, select(actions), option::of(0..3_u64), any::<[bool; 2]>(), option::of(queue())).prop_map(|(filter, action, max, [force, free_unique_keys], to)| {
             let to = to.filter(|_| action == TaskAction::Move);
             let action = action.into();

@@ -22,7 +22,7 @@ pub(crate) async fn read(base: &str, api: Api<'_>) -> Result<Box<RawValue>, Prob
         "schedule" => json(&get::<ScheduleDocument>("schedules", name, api).await?.into_settings()),
         "task-of-schedule" => json(&get::<ScheduleDocument>("schedules", name, api).await?.task),
         "limit" => {
-            let LimitDocument { scope, max_concurrency, rate, limit: _, leased: _ } =
+            let LimitDocument { scope, max_concurrency, rate, limit: _, paused: _, leased: _ } =
                 get("limits", name, api).await?;
             json(&LimitSettings { scope, max_concurrency, rate, exact_rate: false })
         }

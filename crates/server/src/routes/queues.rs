@@ -2,8 +2,8 @@
 
 use axum::response::Response;
 use ferry_api::{
-    Code, ForecastQuery, MoveRequest, Moved, PurgeRequest, Purged, PurgedState, QueueDocument,
-    QueueList, QueueSettings, RedriveRequest, Redriven, WaitsFor,
+    Code, ForecastQuery, KeyRequest, MoveRequest, Moved, PurgeRequest, Purged, PurgedState,
+    QueueDocument, QueueList, QueueSettings, RedriveRequest, Redriven, WaitsFor,
 };
 use ferry_core::command::{
     self, ChangeTasks, DelayChange, DeleteQueue, PauseQueue, PutQueue, TaskAction, TaskFilter,
@@ -141,9 +141,9 @@ pub(super) async fn get(
         Ok(view(machine, grants, queue.as_str(), now))
     };
     respond(&services, &request, select, |view| {
-        let (mut view, waits_for) = view.ok_or_else(|| queue_not_found(&queue))?;
+        let (mut view, waits_for, keys) = view.ok_or_else(|| queue_not_found(&queue))?;
         let declared = has_record.then(|| view.settings.declared.take().unwrap_or_default());
-        let mut document = document((view, waits_for), now);
+        let mut document = document((view, waits_for, keys), now);
         document.settings.declared = declared;
         Ok(document)
     })
@@ -175,11 +175,25 @@ async fn set_paused(
     paused: bool,
 ) -> Result<Response, Exit> {
     request.expect_no_fields()?;
-    let build = || Ok(PauseQueue { queue: queue.as_str().into(), paused });
+    let build = || Ok(PauseQueue { queue: queue.as_str().into(), paused, key: None });
     let (applied, reply) = propose(services, request, build).await?;
     let status = reply.status.ok_or_else(ApiError::outcome_unknown)?;
     let document = translate::queue_document_after_write(queue.clone(), &status, false);
     Ok(applied.json(StatusCode::OK, &document))
+}
+
+/// `POST /v1/queues/{queue}/keys/pause` and `resume`.
+pub(super) async fn set_key_paused<const PAUSED: bool>(
+    PathParam(queue): PathParam<QueueName>,
+    services: Services,
+    request: ApiRequest,
+) -> Result<Response, Exit> {
+    let build = || {
+        let body: KeyRequest = request.json()?;
+        body.check()?;
+        Ok(PauseQueue { queue: queue.as_str().into(), paused: PAUSED, key: Some(body.key) })
+    };
+    Ok(propose(&services, &request, build).await?.0.no_content())
 }
 
 /// `DELETE /v1/queues/{queue}`.
@@ -218,11 +232,11 @@ pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Resp
         let queues = views.into_iter().map(|view| document(view, now)).collect();
         QueueList { queues, next_page_token }
     };
-    respond_with_page(&services, &request, select, |(view, _)| view.name.as_str(), render).await
+    respond_with_page(&services, &request, select, |(view, ..)| view.name.as_str(), render).await
 }
 
-/// A queue, and the reason why its tasks wait.
-type ExplainedQueue = (QueueView, Option<WaitsFor>);
+/// A queue, the reason why its tasks wait, and its paused keys.
+type ExplainedQueue = (QueueView, Option<WaitsFor>, Vec<String>);
 
 fn view(
     machine: &Machine,
@@ -230,11 +244,13 @@ fn view(
     queue: &str,
     now: Timestamp,
 ) -> Option<ExplainedQueue> {
-    Some((machine.queue(queue)?, translate::queue_waits_for(machine, grants, queue, now)))
+    let keys = grants.allows(Permission::Read, queue).then(|| machine.paused_keys(queue));
+    let waits_for = translate::queue_waits_for(machine, grants, queue, now);
+    Some((machine.queue(queue)?, waits_for, keys.unwrap_or_default()))
 }
 
-fn document((view, waits_for): ExplainedQueue, now: Timestamp) -> QueueDocument {
-    QueueDocument { waits_for, ..translate::queue_document(view, now) }
+fn document((view, waits_for, paused_keys): ExplainedQueue, now: Timestamp) -> QueueDocument {
+    QueueDocument { waits_for, paused_keys, ..translate::queue_document(view, now) }
 }
 
 /// `POST /v1/queues/{queue}/purge`: deletes tasks that are not leased.

@@ -181,6 +181,7 @@ pub(crate) fn queue_document(view: QueueView, now: Timestamp) -> api::QueueDocum
         queue: view.name,
         settings: settings_document(view.settings),
         paused: view.paused,
+        paused_keys: Vec::new(),
         counts: counts(&view.counts),
         bytes: view.bytes,
         oldest_ready_age_ms: view
@@ -207,6 +208,7 @@ pub(crate) fn queue_document_after_write(
         queue: name,
         settings: settings_document(status.settings.clone()),
         paused: status.paused,
+        paused_keys: Vec::new(),
         counts: counts(&status.counts),
         bytes: status.bytes,
         oldest_ready_age_ms: status.oldest_ready_age_ms,
@@ -225,17 +227,19 @@ pub(crate) fn limit_settings(
         scope: command::LimitScope { queue: queue.map(Into::into), key, task_type },
         max_concurrency: settings.max_concurrency,
         rate: settings.rate.map(rate).transpose()?,
+        paused: false,
     })
 }
 
 pub(crate) fn limit_document(view: LimitView) -> api::LimitDocument {
-    let command::LimitSettings { scope, max_concurrency, rate } = view.settings;
+    let command::LimitSettings { scope, max_concurrency, rate, paused } = view.settings;
     let queue = scope.queue.map(QueueName::from_stored);
     api::LimitDocument {
         limit: view.name,
         scope: api::LimitMatch { queue, key: scope.key, task_type: scope.task_type },
         max_concurrency,
         rate: rate.map(rate_document),
+        paused,
         leased: view.leased,
     }
 }

@@ -112,6 +112,10 @@ fn describe(machine: &Machine, grants: &Grants<'_>, hold: Hold, now: Timestamp) 
             WaitsFor { task, ..because(WaitReason::Lock, message) }
         }
         Hold::Paused => because(WaitReason::Paused, "The queue is paused.".into()),
+        Hold::PausedKey(key) => {
+            let message = format!("The key {key} is paused.");
+            WaitsFor { name: Some(key), ..because(WaitReason::Paused, message) }
+        }
         Hold::Concurrency(max) => because(
             WaitReason::Concurrency,
             format!("The queue allows {max} leased tasks at a time, and has as many."),

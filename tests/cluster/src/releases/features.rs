@@ -15,7 +15,7 @@ const EXAMPLES: &str = "ApiKeys TaskChanges Import FailureDetails WorkflowOption
     UniqueEnds KeyRates LossRules LateChanges MoveOptions Records FreedUniqueKeys Spilling \
     MoveRules Revivals RetriesFromSteps StartOver BackoffResets CancelHandlers RecordDetails \
     Processes TaskTypes StoredRequests NackOptions LeasesAhead Output BackupKeys Quota Orphans \
-    Compensation HeldKeys Outages Precedence";
+    Compensation HeldKeys Outages Precedence PausedKeys";
 
 /// Every cluster uses these features, or they leave nothing that a client can read.
 const INVISIBLE: &str = "LostLeases ErrorHistory TextBytes Search UnregisteredDrain BoundedWork \
@@ -174,6 +174,10 @@ impl Example<'_> {
             "Outages" => {
                 let schedule = json!({"queue": name, "cron": "0 0 29 2 *", "task": {"payload": 1}});
                 self.put("schedules/*", schedule).await;
+            }
+            "PausedKeys" => {
+                client.enqueue(name, json!({"payload": 1, "key": "k"})).await;
+                self.post("queues/*/keys/pause", json!({"key": "k"})).await;
             }
             "Declarations" => self.put("queues/*", json!({"declared": "{}"})).await,
             "FailureTasks" => {

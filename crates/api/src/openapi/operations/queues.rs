@@ -65,6 +65,23 @@ pub(super) fn queues() -> Vec<Operation> {
         .optional_body::<MoveRequest, MoveRequest>(r#"{"max": 1000}"#)
         .returns::<Moved>(200)
         .fails(&[Code::QueueNotFound, Code::QueueFull]),
+        read(LIST_KEYS, "listKeys", "Count the unfinished and dead tasks of a queue by key.")
+            .query::<KeysQuery>()
+            .returns::<KeyList>(200)
+            .fails(&missing),
+        write(
+            PAUSE_KEY,
+            "pauseKey",
+            "Stop leasing the tasks of a queue that have a key. Running tasks continue. The pause is a \
+             named limit, and counts towards their maximum.",
+        )
+        .body::<KeyRequest, KeyRequest>(r#"{"key": "acme"}"#)
+        .returns_nothing()
+        .fails(&[Code::QueueNotFound, Code::QuotaExceeded]),
+        write(RESUME_KEY, "resumeKey", "Lease the tasks of a paused key again, in their order.")
+            .body::<KeyRequest, KeyRequest>(r#"{"key": "acme"}"#)
+            .returns_nothing()
+            .fails(&missing),
         read(LIST_MOVES, "listMoves", "List the latest moves with a rate out of a queue.")
 .returns::<MoveList>(200).fails(&missing),
         write(

@@ -52,6 +52,8 @@ pub(in crate::recovery) struct Queue {
     pub(super) settings: Box<RawValue>,
     #[serde(default)]
     pub(super) paused: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) paused_keys: Vec<String>,
 }
 
 /// The options of a workflow that has any.
@@ -119,7 +121,8 @@ impl Dependency {
 impl Line {
     pub(in crate::recovery) fn queue(queue: &Document<QueueDocument>) -> Self {
         let settings = queue.fields().get("settings").unwrap_or(RawValue::NULL).to_owned();
-        Self::Queue(Queue { queue: queue.queue.clone(), settings, paused: queue.paused })
+        let (paused, paused_keys) = (queue.paused, queue.paused_keys.clone());
+        Self::Queue(Queue { queue: queue.queue.clone(), settings, paused, paused_keys })
     }
 
     pub(in crate::recovery) fn task(

@@ -84,6 +84,7 @@ fn is_stricter(exported: &lines::Queue) -> bool {
     let Some(file) = settings_of(exported) else { return true };
     let default = QueueSettings::default();
     exported.paused
+        || !exported.paused_keys.is_empty()
         || (1..default.max_attempts).contains(&file.max_attempts)
         || (1..default.max_lost_leases).contains(&file.max_lost_leases)
         || file.lease_ms > default.lease_ms
@@ -102,6 +103,10 @@ fn differences(existing: &QueueDocument, exported: &lines::Queue) -> Vec<String>
         (json!(existing.settings), json!(settings_of(exported).unwrap_or_default()));
     if exported.paused {
         (here["paused"], there["paused"]) = (existing.paused.into(), true.into());
+    }
+    if exported.paused_keys.iter().any(|key| !existing.paused_keys.contains(key)) {
+        (here["paused_keys"], there["paused_keys"]) =
+            (json!(existing.paused_keys), json!(exported.paused_keys));
     }
     let objects = [&here, &there].into_iter().filter_map(Value::as_object);
     let names: BTreeSet<&String> = objects.flat_map(|fields| fields.keys()).collect();
@@ -123,6 +128,9 @@ impl QueueChange<'_> {
             .await?;
         if exported.paused {
             client.pause_queue(name).await?;
+        }
+        for key in &exported.paused_keys {
+            client.pause_key(name, key).await?;
         }
         let verb = if is_new { "created" } else { "changed" };
         eprintln!("{verb} queue {name}{}", if exported.paused { ", paused" } else { "" });

@@ -41,7 +41,9 @@ impl ApplyContext<'_> {
             let target = self.new_queue(queue, task_type?)?;
             let owner_in = |queue| self.unique_key_owner(queue, &options.unique.as_ref()?.key);
             let owner = owner_in(target).and_then(|id| self.machine.tasks.get(id));
-            let follows = owner.map_or(!self.is_paused(queue), |it| it.task_type() == task_type);
+            let follows = owner.map_or(!self.is_paused(queue, options.key.as_deref()), |it| {
+                it.task_type() == task_type
+            });
             (follows && owner_in(queue).is_none()).then_some(target)
         };
         let first = tasks.first().filter(|_| !self.is_importing).and_then(target);
@@ -76,7 +78,7 @@ impl ApplyContext<'_> {
         let stays =
             |task: &Task| task.died_in().is_some() || task.rules().is_some_and(|it| it.keeps_queue);
         let target = task.task_type().and_then(|name| self.new_queue(task.queue, name));
-        let target = target.filter(|_| !stays(task) && !self.is_paused(task.queue));
+        let target = target.filter(|_| !stays(task) && !self.is_paused(task.queue, task.key()));
         target.into_iter().for_each(|target| self.change_queue(id, target));
         self.inherit(id) || target.is_some()
     }
@@ -93,9 +95,10 @@ impl ApplyContext<'_> {
         true
     }
 
-    /// A paused queue holds its tasks back, wherever their types are.
-    fn is_paused(&self, queue: u32) -> bool {
-        self.machine.queues.any(queue).paused
+    /// A paused queue or key holds its tasks back, wherever their types are.
+    fn is_paused(&self, queue: u32, key: Option<&str>) -> bool {
+        let (limits, queue) = (&self.machine.queues.limits, self.machine.queues.any(queue));
+        queue.paused || key.is_some_and(|key| limits.is_paused(queue.name.as_str(), key))
     }
 
     /// Failure tasks follow the type of their cause.

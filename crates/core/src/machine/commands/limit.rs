@@ -1,8 +1,9 @@
 use ferry_types::limits::LIMITS_MAX;
 
 use crate::Rejection;
-use crate::command::{DeleteLimit, LimitScope, PutLimit};
+use crate::command::{DeleteLimit, LimitScope, LimitSettings, PutLimit};
 use crate::machine::apply::{ApplyContext, ITEM_STEPS};
+use crate::machine::collections::FixedHash;
 use crate::machine::queue::{Limit, TokenBucket};
 use crate::rejection::{LimitNotFound, TooManyLimits};
 use crate::reply::{LimitDeleted, LimitPut};
@@ -15,7 +16,7 @@ impl ApplyContext<'_> {
         let now = self.machine.now();
         let queues = &mut self.machine.queues;
         let old = queues.limits.get(&name);
-        let created = old.is_none();
+        let (created, was_paused) = (old.is_none(), old.is_some_and(|it| it.settings.paused));
         if created && queues.limits.len() >= LIMITS_MAX {
             return Err(Rejection::TooManyLimits(TooManyLimits { limit: LIMITS_MAX as u64 }));
         }
@@ -32,6 +33,7 @@ impl ApplyContext<'_> {
             limits.insert(&name, Limit { settings, bucket, leased });
         });
         scopes.iter().for_each(|scope| self.wake_scope(scope));
+        self.end_pause(was_paused.then(|| &scopes[1]));
         self.changes.limits.insert(name.into());
         Ok(LimitPut { created, leased })
     }
@@ -56,13 +58,39 @@ impl ApplyContext<'_> {
         let Some(limit) = queues.limits.get(name) else {
             return Err(Rejection::LimitNotFound(LimitNotFound { limit: name.clone() }));
         };
-        let scope = limit.settings.scope.clone();
+        let LimitSettings { scope, paused, .. } = limit.settings.clone();
         let keys = scope.key.iter().cloned().collect();
         queues.change_limits(&keys, self.machine.tasks.table(), |limits| {
             limits.remove(name);
         });
         self.wake_scope(&scope);
+        self.end_pause(paused.then_some(&scope));
         self.changes.limits.insert(name.as_str().into());
         Ok(LimitDeleted {})
+    }
+
+    /// Pauses or resumes the tasks of a queue with a key. The pause outlasts the queue, as all limits do.
+    pub(super) fn pause_key(
+        &mut self,
+        queue: String,
+        key: String,
+        paused: bool,
+    ) -> Result<(), Rejection> {
+        let limit = format!("pause-{:016x}", FixedHash::default().text(&queue).text(&key).finish());
+        if !paused && self.machine.queues.limits.get(&limit).is_some() {
+            return self.delete_limit(&DeleteLimit { limit }).map(drop);
+        }
+        self.find_queue(&queue)?;
+        if paused {
+            let scope = LimitScope { queue: Some(queue), key: Some(key), task_type: None };
+            let settings = LimitSettings { scope, paused, ..LimitSettings::default() };
+            self.put_limit(PutLimit { limit, settings })?;
+        }
+        Ok(())
+    }
+
+    fn end_pause(&mut self, scope: Option<&LimitScope>) {
+        let queue = scope.and_then(|it| self.machine.queues.number(it.queue.as_deref()?));
+        queue.into_iter().for_each(|number| self.follow_moved_types(number));
     }
 }

@@ -189,7 +189,10 @@ impl ApplyContext<'_> {
 
     /// Pauses or resumes a queue. Waiting dequeues are woken when it resumes.
     pub(crate) fn pause_queue(&mut self, command: PauseQueue) -> Result<QueuePaused, Rejection> {
-        let PauseQueue { queue: name, paused } = command;
+        let PauseQueue { queue: name, paused, key } = command;
+        if let Some(key) = key {
+            return self.pause_key(name, key, paused).map(|()| QueuePaused::default());
+        }
         let number = self.find_queue(&name)?;
         if let Some(queue) = self.machine.queues.get_mut(number)
             && queue.paused != paused
@@ -199,15 +202,17 @@ impl ApplyContext<'_> {
             self.changes.queues.insert(number);
             if !paused {
                 self.wake_queue(number);
-                if self.settings(number).types.as_ref().is_some_and(|it| !it.moved.is_empty()) {
-                    self.begin_retiming(
-                        number,
-                        Retiming { of_declarations: true, ..Retiming::default() },
-                    );
-                }
+                self.follow_moved_types(number);
             }
         }
         Ok(QueuePaused { status: self.queue_status(number) })
+    }
+
+    /// Lets the tasks that a pause has held back follow their types to other queues.
+    pub(super) fn follow_moved_types(&mut self, number: u32) {
+        if self.settings(number).types.as_ref().is_some_and(|it| !it.moved.is_empty()) {
+            self.begin_retiming(number, Retiming { of_declarations: true, ..Retiming::default() });
+        }
     }
 
     /// Replaces the settings. Consumed rate tokens stay consumed. If the queue becomes fair, its

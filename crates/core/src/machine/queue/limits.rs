@@ -144,6 +144,18 @@ impl Limits {
         self.groups[part as usize].get(value)
     }
 
+    pub(crate) fn is_paused(&self, queue: &str, key: &str) -> bool {
+        let mut limits = self.group(ScopePart::Key, key).into_iter().flat_map(Group::values);
+        limits.any(|limit| limit.pauses_key_in(queue))
+    }
+
+    /// Returns the paused keys of a queue, sorted.
+    pub(crate) fn paused_keys(&self, queue: &str) -> impl Iterator<Item = &str> {
+        let groups = self.groups[ScopePart::Key as usize].iter();
+        let paused = groups.filter(move |(_, all)| all.values().any(|it| it.pauses_key_in(queue)));
+        paused.map(|(key, _)| &**key)
+    }
+
     /// Returns the groups that may contain limits of a task, each with its place.
     pub(crate) fn groups_of<'a>(
         &self,
@@ -255,9 +267,17 @@ fn places<'a>(queue: &'a str, task: &'a Task) -> impl Iterator<Item = (ScopePart
 }
 
 impl Limit {
+    const fn max_leased(&self) -> Option<u64> {
+        if self.settings.paused { Some(0) } else { self.settings.max_concurrency }
+    }
+
+    fn pauses_key_in(&self, name: &str) -> bool {
+        self.settings.paused && self.settings.scope.queue.as_deref() == Some(name)
+    }
+
     /// Checks whether the limit allows one more lease.
     fn admission(&self, now: Timestamp) -> Admission {
-        if self.settings.max_concurrency.is_some_and(|max| self.leased >= max) {
+        if self.max_leased().is_some_and(|max| self.leased >= max) {
             return Admission::Blocked;
         }
         Admission::from_rate(self.bucket.not_before(self.settings.rate.as_ref(), now))
@@ -265,7 +285,7 @@ impl Limit {
 
     /// Returns the number of further leases that the limit allows.
     fn capacity(&self, now: Timestamp) -> u64 {
-        let max = self.settings.max_concurrency.unwrap_or(u64::MAX);
+        let max = self.max_leased().unwrap_or(u64::MAX);
         max.saturating_sub(self.leased).min(self.bucket.available(self.settings.rate.as_ref(), now))
     }
 }

@@ -137,7 +137,7 @@ fn approve(cluster: &mut Cluster, task: u64) {
 }
 
 fn pause(cluster: &mut Cluster, paused: bool) {
-    drop(cluster.run(Command::PauseQueue(PauseQueue { queue: QUEUE.into(), paused })));
+    drop(cluster.run(Command::PauseQueue(PauseQueue { queue: QUEUE.into(), paused, key: None })));
 }
 
 fn undoable(ttl_ms: u64) -> NewTask {

@@ -1,18 +1,18 @@
 //! Counts tasks by failure and by key, in steps, so that the state is never locked for long.
 
 use axum::response::Response;
-use ferry_api::FailureList;
+use ferry_api::{FailureList, KeyDocument, KeyList, routes};
 use ferry_core::rejection::QueueNotFound;
-use ferry_core::{Machine, Rejection};
+use ferry_core::{KeyCounts, Machine, Rejection};
 use ferry_types::limits::TASKS_GROUPED_DEFAULT;
 use ferry_types::{Permission, QueueName};
 
 use crate::access::{self, Grants};
 use crate::operations::prepare_read;
-use crate::request::{ApiRequest, NAME_GRAMMAR, Page};
+use crate::request::{ApiRequest, NAME_GRAMMAR, Page, PathParam};
 use crate::response::{ApiError, Exit};
 use crate::state::Services;
-use crate::translate;
+use crate::translate::{self, TaskSearch};
 
 /// `GET /v1/failures`.
 pub(in crate::routes) async fn failures(
@@ -40,6 +40,40 @@ pub(in crate::routes) async fn failures(
     let document = |view| translate::failure_document(view, services.replica.time_offset());
     let failures = views.into_iter().map(document).collect();
     Ok(freshness.json(index, &FailureList { failures, partly_counted }))
+}
+
+/// `GET /v1/queues/{queue}/keys`.
+pub(in crate::routes) async fn keys(
+    PathParam(queue): PathParam<QueueName>,
+    services: Services,
+    request: ApiRequest,
+) -> Result<Response, Exit> {
+    let mut filter = TaskSearch::parse(&request.query, services.replica.now())?.filter;
+    filter.queue = Some(queue.as_str().into());
+    let (mut counts, limit) = (KeyCounts::new(filter), Page::parse(&request)?.limit);
+    let freshness = prepare_read(&services, &request).await?;
+    check_queue(&services, &request, &queue)?;
+    count_in_steps(&services, &request, |machine| machine.count_keys(&mut counts)).await?;
+    let mut list = KeyList::default();
+    list.partly_counted = !counts.is_complete();
+    let (index, views, sees_limits) =
+        access::view(&services, &request, |index, machine, grants| {
+            Ok((
+                index,
+                machine.keys(counts, limit),
+                grants.check_route(routes::GET_LIMIT.access).is_ok(),
+            ))
+        })?;
+    for view in views {
+        let mut key = KeyDocument::default();
+        (key.key, key.paused, key.counts) =
+            (view.key, view.paused, translate::counts(&view.counts));
+        key.oldest_task = view.oldest.map(|(id, _)| id);
+        key.oldest_enqueued_at = view.oldest.map(|(_, at)| services.replica.time_offset().real(at));
+        key.limits = if sees_limits { view.limits } else { Vec::new() };
+        list.keys.push(key);
+    }
+    Ok(freshness.json(index, &list))
 }
 
 fn check_queue(
