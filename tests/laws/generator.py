@@ -18,6 +18,7 @@ EXEMPT_ROUTES = {
 # By the end of their paths.
 EXEMPT_FIELDS = {
     "?page_token": "only continues a list",
+    "change.page_token": "only continues a change of more tasks than a history has",
     "?min_index": "only delays a read",
     "?index": "only delays a read",
     "{schedule}.task.run_at": "not allowed in a schedule",

@@ -19,7 +19,7 @@ SETTINGS = {
 PERMISSIONS = ("produce", "consume", "manage", "read")
 # The weight of the writes whose routes end like this. Other writes have 1, and reads less.
 WEIGHTS = {"/tasks": 16, "dequeue": 9, "/nack": 9, "/ack": 6, "settle": 5, "transactions": 5}
-WEIGHTS |= dict.fromkeys(["writes", "import", "/move", "/retry", "/delete", "{task}"], 3)
+WEIGHTS |= dict.fromkeys(["writes", "import", "/move", "/retry", "/delete", "/change", "{task}"], 3)
 WEIGHTS |= {"/children": 5, "/signals": 3, "/extend": 2, "/release": 3}
 WEIGHTS |= {"DELETE /v1/queues/{queue}": 0.3, "/pause": 0.3, "PUT /v1/schedules/{schedule}": 3}
 

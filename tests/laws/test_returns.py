@@ -130,3 +130,17 @@ def test_an_imported_wait_goes_on_after_a_dependency_that_was_retried(ferry):
     ferry.run("import", ferry.export_and_purge("second"))
     ferry.end("first")
     assert ferry.lease("second")
+
+
+def test_a_copy_needs_the_permissions_to_read_and_to_produce(ferry):
+    ferry.enqueue("sms")
+    [lease] = ferry.lease("sms")
+    ferry.must("POST", f"leases/{lease}/ack", {})
+    copy = {"action": "copy", "filter": {"queue": "sms"}, "max": 1}
+    for extra in ["read"], ["produce"], ["read", "produce"]:
+        caller = "-".join(extra)
+        ferry.add_key(caller, manage=["sms"], **dict.fromkeys(extra, ["sms"]))
+        for dry_run in True, False:
+            answer = ferry.send("POST", "/v1/tasks/change", copy | {"dry_run": dry_run}, caller)
+            assert answer.status == (200 if len(extra) == 2 else 403)
+    assert ferry.must("GET", "queues/sms")["counts"]["ready"] == 1

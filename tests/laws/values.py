@@ -27,7 +27,7 @@ FREQUENCIES = {
     **dict.fromkeys(["output", "output_offset", "report"], (0.1, 0.8)),
     **dict.fromkeys(["outcomes", "records", "signals", "value", "wake"], (0.4, 0.8)),
     **dict.fromkeys(["ahead", "free_unique_keys", "running_ms", "start_over"], (0.1, 0.6)),
-    "waiting": (0.1, 0.4),
+    **dict.fromkeys(["from_step", "set", "waiting"], (0.1, 0.4)),
     **dict.fromkeys(["keep_results", "on_dependency_failure", "wait_for_retry"], (0.5,)),
 }
 CHOICES = {
@@ -37,7 +37,7 @@ CHOICES = {
     "worker process": ["w1", "w2"],
     "schedule": ["s1", "s2", "s3"],
     "overlap": ["skip", "skip", "allow"],
-    "/limit api_key digest from name ref spread": ["one", "two"],
+    "/limit api_key digest from from_step name ref spread": ["one", "two"],
     "key filter.unique ?unique signals.unique": ["x", "y"],
     "failed.id": ["t1"],
     "type": ["mail", "sms"],
@@ -77,6 +77,7 @@ CHOICES = {
     "?age_ms": [0, HOUR],
     "?unique_for_ms": DURATIONS,
     "?after": ["k1"],
+    "?count_max": [0, 1000],
     "rollback_after_ms": [0],
     "?declared": [True, False],
     "min_delay_ms running_ms": [0, *DURATIONS],
@@ -126,6 +127,7 @@ class Values:
             "lease": self.lease,
             "failure": self.failure,
             "run_at expires_at taken_at at": lambda: time(self.random.choice([-0.5, 1.5])),
+            "since filter.until tasks?until": lambda: time(self.random.choice([-2.25, 0.25])),
             "secret_sha256": lambda: [hashlib.sha256(self.serial("s").encode()).hexdigest()],
         }
         self.draws = {name: draw for names, draw in draws.items() for name in names.split()}
@@ -217,11 +219,28 @@ class Values:
             fields["on_conflict"] = "reject"
         if path.endswith("{queue}/signals"):
             fields["unique"] = self.draws["key"]()
+        if path == "POST /v1/tasks/change":
+            self.fit_action(fields)
         if path == "POST /v1/workflows":
             self.link_workflow(fields["tasks"])
         if path == "POST /v1/tasks/import":
             self.link_import(fields)
         return fields
+
+    def fit_action(self, change):
+        if change["action"] == "set":
+            change["set"] = change.get("set") or {"priority": self.draws["priority"]()}
+        if change["action"] == "copy":
+            change.setdefault("max", 3)
+        if change["action"] == "move":
+            change["filter"].setdefault("queue", self.draws["queue"]())
+        for name, action in ("set", "set"), ("to", "move"), ("from_step", "retry"):
+            if change["action"] != action:
+                change.pop(name, None)
+        if change["action"] not in ("retry", "move"):
+            change.pop("records", None)
+        if "from_step" not in change:
+            change.pop("occurrence", None)
 
     def wide_start(self):
         """Returns the queues of further tasks on which the last one of a workflow depends."""

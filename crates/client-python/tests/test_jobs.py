@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from datetime import datetime, timedelta, timezone
 
 import pytest
 
 from cluster import TIMEOUT, wait_until
-from ferry_queue import App, Context, Retry
+from ferry_queue import App, Context, RequestRejected, Retry
 from ferry_queue.testing import capture
 
 
@@ -40,6 +41,45 @@ def test_jobs_are_selected_and_changed(app):
 def test_a_list_has_several_pages(app):
     jobs = app.enqueue_many(map(app.named("mail").step, range(1_002)))
     assert [it.id for it in app.jobs().list(1_001)] == [it.id for it in jobs[:-1]]
+
+
+def test_a_selection_is_changed_in_pages_and_paused_by_key(app, name):
+    jobs = app.enqueue_many(map(app.named("mail").options(key="acme").step, range(10_001)))
+    assert app.jobs().dry_run().update(priority=9, retry=Retry(attempts=2, delay=5)) == len(jobs)
+    assert app.jobs().dry_run().cancel() == len(jobs)
+    assert asyncio.run(app.jobs().aupdate(delay=3600)) == len(jobs)
+    app.jobs(key="acme").pause()
+    [key] = app.jobs(name="mail").count_by_key()
+    assert (key["key"], key["paused"], key["counts"]["scheduled"]) == ("acme", True, len(jobs))
+    asyncio.run(app.jobs(key="acme").aresume())
+    assert not app.jobs(key="acme").count_by_key()[0]["paused"]
+    with pytest.raises(ValueError, match="only a key and a queue"):
+        app.jobs(key="acme", name="mail").pause()
+    with pytest.raises(RequestRejected, match="does not exist"):
+        app.jobs().move(f"{name}-missing")
+
+
+def test_jobs_run_again_from_a_step_or_as_copies(ferry_node, caplog):
+    app, calls, rate = App(), [], {"tax": 0}
+    start = datetime.now(timezone.utc) - timedelta(minutes=1)
+
+    @app.task(max_attempts=1)
+    def bill(task: Context, amount: int) -> int:
+        task.run("reserve", lambda: calls.append(amount))
+        assert amount, "no amount"
+        return amount // task.run("rate", lambda: rate["tax"])
+
+    ferry_node.serve(app)
+    jobs = [bill.enqueue(amount) for amount in (0, 8)]
+    wait_until(lambda: len(app.jobs(state="dead").list()) == 2, "both jobs are dead")
+    rate["tax"] = 2
+    assert app.jobs(since=start).retry(from_step="rate") == 1
+    assert (jobs[1].result(TIMEOUT), sorted(calls)) == (4, [0, 8])
+    assert f"1 jobs without a record of that step; a plain retry runs it: {jobs[0].id}" in caplog.text
+    assert app.jobs(since=start, until=start + timedelta(seconds=1)).copy() == 0
+    assert app.jobs(since=start).copy() == 1
+    assert app.jobs(labels={"copy_of": jobs[1].id}).first().result(TIMEOUT) == 4
+    assert sorted(calls) == [0, 8, 8]
 
 
 def test_dead_jobs_free_their_key_and_are_retried(ferry_node):

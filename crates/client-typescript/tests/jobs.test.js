@@ -42,6 +42,45 @@ test("selected jobs are started early and retried", async (context) => {
   assert.deepEqual(await inputsOf(ferry.jobs({ state: "dead" })), ["no user"]);
 });
 
+test("a selection is changed in pages, and paused by key", async () => {
+  const ferry = cluster.app();
+  await ferry.named("mail").enqueueMany([...Array(10_001).keys()], { key: "acme" });
+  assert.equal(await ferry.jobs({ name: "mail" }).dryRun().cancel(), 10_001);
+  assert.equal(await ferry.jobs().update({ delay: "1h", retry: { attempts: 2, delay: "5s" } }), 10_001);
+  await ferry.jobs({ key: "acme" }).pause();
+  const [{ key, paused, counts }] = await ferry.jobs({ name: "mail" }).countByKey();
+  assert.deepEqual([key, paused, counts.scheduled], ["acme", true, 10_001]);
+  await ferry.jobs({ key: "acme" }).resume();
+  assert.equal((await ferry.jobs().countByKey())[0].paused, false);
+  await assert.rejects(ferry.jobs({ key: "acme", state: "ready" }).pause(), /only a key and a queue/);
+  await assert.rejects(ferry.jobs().move("missing"), RequestRejected);
+});
+
+test("jobs run again from a step, or as copies", async (context) => {
+  const ferry = cluster.app();
+  const [since, reserved] = [new Date(Date.now() - 60_000), []];
+  let rate = 0;
+  const bill = ferry.task({
+    name: "bill",
+    retry: { attempts: 1 },
+    async run(amount, task) {
+      await task.run("reserve", () => reserved.push(amount));
+      const factor = await task.run("rate", () => rate);
+      assert(factor, "no rate");
+      return amount * factor;
+    },
+  });
+  serve(context, ferry);
+  const job = await bill.enqueue(8);
+  await cluster.untilState(job, "dead");
+  rate = 2;
+  assert.equal(await ferry.jobs({ since }).retry({ fromStep: "rate" }), 1);
+  assert.deepEqual([await job.result(), reserved], [16, [8]]);
+  assert.equal(await ferry.jobs({ since }).copy(), 1);
+  const copy = await ferry.jobs({ labels: { copy_of: job.id } }).first();
+  assert.deepEqual([await copy.result(), reserved], [16, [8, 8]]);
+});
+
 test("a job is enqueued by name, and found and cancelled by its unique key", async () => {
   const ferry = cluster.app();
   ferry.task({ name: "remind", queue: `${ferry.queue}.other`, input: z.number() });

@@ -14,6 +14,7 @@ mod import;
 mod limit;
 mod new_tasks;
 mod output;
+mod plan;
 mod queue;
 mod schedule;
 mod settle;
@@ -39,6 +40,7 @@ pub use import::{DeadLetter, DeadTask, FailedTask, Import, ImportedTask, TaskIde
 pub use limit::{DeleteLimit, LimitScope, LimitSettings, PutLimit, Rate};
 pub(crate) use output::lines;
 pub use output::{NewOutput, OpenStep};
+pub use plan::{Plan, PlannedTask, SkipReason, Skipped, SkippedTask};
 pub use queue::{
     Annotation, DelayChange, DeleteQueue, PauseQueue, PutQueue, QueueSettings, RetryPolicy,
 };
@@ -46,7 +48,7 @@ pub use schedule::{
     CatchUp, Cron, DeleteSchedule, Fire, Firing, PutSchedule, Recurrence, ScheduleSettings,
 };
 pub use settle::{Ack, Action, Extend, Nack, Release, Report, RoomWait, Settle, Settlement};
-pub use sweep::{Awaited, ChangeTasks, ErrorMatches, Skipped, Sweep, TaskAction, TaskFilter};
+pub use sweep::{Awaited, ChangeTasks, ErrorMatches, Sweep, TaskAction, TaskFilter};
 pub use task::record::{
     Record, RecordKind, RetryChildren, RetryFrom, Signal, StartChildren, StartOver, Wake,
 };

@@ -125,6 +125,8 @@ pub enum Feature {
     FailureSums,
     /// A queue can be paused for one key.
     PausedKeys,
+    /// Bulk operations set options, retry from a step and copy tasks, and name each reason for a skip.
+    Repairs,
 }
 
 impl Feature {
@@ -179,7 +181,8 @@ impl Feature {
             | Self::Precedence
             | Self::Prefetch
             | Self::FailureSums
-            | Self::PausedKeys => 5,
+            | Self::PausedKeys
+            | Self::Repairs => 5,
         }
     }
 }
@@ -211,6 +214,10 @@ impl Command {
                 items.iter().find_map(of_item)
             }
             Self::PauseQueue(pause) if pause.key.is_some() => Some(Feature::PausedKeys),
+            Self::ChangeTask(change) if change.has_options() => Some(Feature::Repairs),
+            Self::ChangeTasks(change) if change.set.is_some() || change.plan.is_some() => {
+                Some(Feature::Repairs)
+            }
             Self::Retry(retry) if retry.records != 0 => Some(Feature::Compensation),
             Self::ChangeTasks(change) if change.records != 0 => Some(Feature::Compensation),
             Self::PutSchedule(put) if put.settings.catch_up() == CatchUp::Outages => {
@@ -268,6 +275,7 @@ impl fmt::Display for Feature {
             Self::Compensation => out.write_str("a retry that keeps or discards records"),
             Self::Precedence => out.write_str("a task type with handlers or another queue"),
             Self::PausedKeys => out.write_str("pausing a key"),
+            Self::Repairs => out.write_str("this change of tasks"),
             behaviour => write!(out, "{behaviour:?}"),
         }
     }

@@ -47,7 +47,7 @@ pub enum Reply {
     QueuePaused(QueuePaused),
     /// Reply to `ChangeTasks`.
     #[prost(message, tag = "8")]
-    TasksChanged(Swept),
+    TasksChanged(Box<Swept>),
     /// Reply to `PutLimit`.
     #[prost(message, tag = "10")]
     LimitPut(LimitPut),
@@ -309,7 +309,7 @@ pub struct QueuePaused {
 }
 
 /// The progress of a change of many tasks after one command.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+#[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Swept {
     /// Number of tasks changed so far.
     #[prost(uint64, tag = "1")]
@@ -326,6 +326,9 @@ pub struct Swept {
     /// The tasks that were left alone so far.
     #[prost(message, optional, tag = "5")]
     pub skipped: Option<crate::command::Skipped>,
+    /// The first tasks that this command has left alone, for each reason.
+    #[prost(message, repeated, tag = "6")]
+    pub examples: Vec<crate::command::SkippedTask>,
 }
 
 /// All operations were executed.

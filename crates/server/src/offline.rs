@@ -125,7 +125,8 @@ impl StoredCluster {
         filter: &TaskFilter,
         after: Option<TaskId>,
     ) -> Result<(Vec<TaskDocument>, Option<TaskId>), OfflineError> {
-        let filter = translate::task_filter(filter.clone(), self.now);
+        let filter =
+            translate::task_filter(filter.clone(), self.now, self.opened.machine.time_offset());
         let found =
             self.opened.machine.tasks(&filter, Direction::Ascending, after, PAGE_DEFAULT, |_| true);
         let (mut views, mut next) = found.unwrap_or_default();

@@ -93,6 +93,8 @@ pub const FAILURE_PAYLOAD_BYTES_MAX: usize = 4 << 10;
 pub const FAILURE_SUFFIX: &str = ":failed";
 /// The label of a restored task that may have succeeded in the lost cluster, and so gets no failure task.
 pub const IN_DOUBT_LABEL: (&str, &str) = ("ferry-restored", "in-doubt");
+/// Name of the label with the id of the task of which another is a copy.
+pub const COPY_LABEL: &str = "copy_of";
 /// Maximum number of tasks listed in the error about a dependency cycle.
 pub const CYCLE_PATH_MAX: usize = 100;
 /// Maximum length of a unique key, in bytes.

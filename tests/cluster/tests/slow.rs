@@ -22,6 +22,7 @@ mod tasks {
     mod find;
     mod handlers;
     mod history;
+    mod repairs;
     mod transactions;
     mod ttl;
     mod types;

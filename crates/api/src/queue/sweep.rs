@@ -69,6 +69,31 @@ pub struct Skipped {
     pub failure_tasks: u64,
     /// Dead tasks whose failure a handler or a parent has dealt with. See `records`.
     pub handled: u64,
+    /// Tasks whose state does not allow the change, such as leased ones.
+    pub wrong_state: u64,
+    /// Tasks without a record of `from_step`. A plain retry runs that step.
+    pub no_such_step: u64,
+    /// Dead letters whose own queue is full.
+    pub queue_full: u64,
+    /// Tasks whose target the API key may not use.
+    pub forbidden: u64,
+    /// Tasks that cannot be copied, because their input came from a workflow.
+    pub needs_workflow: u64,
+}
+
+impl Skipped {
+    /// Returns the name and the number of each field.
+    pub const fn reasons(&self) -> [(&'static str, u64); 7] {
+        [
+            ("failure_tasks", self.failure_tasks),
+            ("handled", self.handled),
+            ("wrong_state", self.wrong_state),
+            ("no_such_step", self.no_such_step),
+            ("queue_full", self.queue_full),
+            ("forbidden", self.forbidden),
+            ("needs_workflow", self.needs_workflow),
+        ]
+    }
 }
 
 /// The body of `POST /v1/queues/{queue}/redrive`. It may be left out.

@@ -264,6 +264,14 @@ pub struct ChangeTaskRequest {
     /// The new time to wait before the task may run, in milliseconds from now.
     #[schemars(range(min = 0, max = millis(DELAY_MAX)))]
     pub delay_ms: Option<u64>,
+    /// The new maximum number of failed attempts; 0 means no limit.
+    #[schemars(range(min = 0, max = ATTEMPTS_MAX))]
+    pub max_attempts: Option<u32>,
+    /// The new backoff after later failures.
+    pub retry: Option<RetryPolicy>,
+    /// The new maximum duration of an attempt, in milliseconds.
+    #[schemars(range(min = 1, max = millis(DELAY_MAX)))]
+    pub time_limit_ms: Option<u64>,
 }
 
 /// A valid change of a task.
@@ -275,6 +283,12 @@ pub struct CheckedTaskChange {
     pub priority: Option<Priority>,
     /// The new earliest time to run the task.
     pub due: Option<Due>,
+    /// The new maximum number of failed attempts.
+    pub max_attempts: Option<u32>,
+    /// The new backoff.
+    pub retry: Option<CheckedRetry>,
+    /// The new maximum duration of an attempt.
+    pub time_limit_ms: Option<u64>,
 }
 
 impl ChangeTaskRequest {
@@ -283,10 +297,25 @@ impl ChangeTaskRequest {
     /// # Errors
     /// The first invalid field.
     pub fn check(self, now: Timestamp) -> Result<CheckedTaskChange, InvalidField> {
-        let Self { payload, payload_base64, priority, run_at, delay_ms } = self;
+        let Self {
+            payload,
+            payload_base64,
+            priority,
+            run_at,
+            delay_ms,
+            max_attempts,
+            retry,
+            time_limit_ms,
+        } = self;
+        InvalidField::check_range("max_attempts", max_attempts.unwrap_or(0), 0..=ATTEMPTS_MAX)?;
+        InvalidField::check_millis("time_limit_ms", time_limit_ms.unwrap_or(1), 1, DELAY_MAX)?;
+        let retry = retry.map(|retry| retry.check()).transpose();
         let has_due = run_at.is_some() || delay_ms.is_some();
         let has_payload = payload.is_some() || payload_base64.is_some();
         Ok(CheckedTaskChange {
+            max_attempts,
+            retry: retry.map_err(|invalid| invalid.within("retry"))?,
+            time_limit_ms,
             due: has_due.then(|| Due::parse(run_at, delay_ms, now)).transpose()?,
             priority: priority.map(parse_priority).transpose()?,
             payload: has_payload.then(|| Payload::parse(payload, payload_base64)).transpose()?,

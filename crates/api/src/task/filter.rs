@@ -1,4 +1,4 @@
-//! Finding tasks, and changing all that match a filter.
+//! Finding tasks.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +7,16 @@ use ferry_types::limits::{
     UNIQUE_KEY_BYTES_MAX,
 };
 use ferry_types::values::format_labels;
-use ferry_types::{FailureId, QueueName, TaskId, WorkerName};
+use ferry_types::{FailureId, QueueName, TaskId, Timestamp, WorkerName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_with::skip_serializing_none;
 
 use super::{TaskState, check_optional, check_type};
+use crate::InvalidField;
+use crate::json::OptionalRfc3339;
 use crate::json::maps::Labels;
 use crate::problem::invalid_field::millis;
-use crate::{Code, InvalidField, OldRecords, Skipped, json};
 
 /// A filter for tasks. A task must match all given fields.
 #[skip_serializing_none]
@@ -56,6 +57,12 @@ pub struct TaskFilter {
     /// Only tasks that have been in their state for at most this time, in milliseconds.
     #[schemars(range(max = millis(DELAY_MAX)))]
     pub max_age_ms: Option<u64>,
+    /// Only tasks that entered their state at this time or later.
+    #[serde(with = "OptionalRfc3339")]
+    pub since: Option<Timestamp>,
+    /// Only tasks that entered their state before this time.
+    #[serde(with = "OptionalRfc3339")]
+    pub until: Option<Timestamp>,
 }
 
 /// The query of `GET /v1/tasks`. A task must match all filters.
@@ -92,6 +99,12 @@ pub struct TasksQuery {
     pub min_age_ms: Option<u64>,
     /// Only tasks that have been in their state for at most this time, in milliseconds.
     pub max_age_ms: Option<u64>,
+    /// Only tasks that entered their state at this time or later.
+    #[serde(with = "OptionalRfc3339")]
+    pub since: Option<Timestamp>,
+    /// Only tasks that entered their state before this time.
+    #[serde(with = "OptionalRfc3339")]
+    pub until: Option<Timestamp>,
     /// Only tasks whose payload contains this text. A request searches up to 10,000 payloads, and
     /// the next page continues.
     pub payload: Option<String>,
@@ -135,56 +148,6 @@ pub enum TaskOrder {
     Newest,
 }
 
-/// The body of `POST /v1/tasks/change`.
-#[skip_serializing_none]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct ChangeTasksRequest {
-    /// The change. Tasks whose state does not allow it are skipped.
-    pub action: TaskAction,
-    /// The tasks to change. At least one field must be set.
-    pub filter: TaskFilter,
-    /// The maximum number of tasks to change, oldest first. By default, all.
-    #[serde(default)]
-    #[schemars(range(min = 1))]
-    pub max: Option<u64>,
-    /// Counts the tasks without changing them.
-    #[serde(default, deserialize_with = "json::or_default")]
-    pub dry_run: bool,
-    /// The fate of the records of tasks whose failure was handled. By default, such tasks are skipped.
-    #[serde(default)]
-    pub records: Option<OldRecords>,
-}
-
-/// A change of all tasks that match a filter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum TaskAction {
-    /// Cancels unfinished tasks.
-    Cancel,
-    /// Retries dead tasks. They get all their attempts again.
-    Retry,
-    /// Makes scheduled and retrying tasks ready.
-    RunNow,
-    /// Deletes tasks that are not leased.
-    Delete,
-}
-
-/// The response to `POST /v1/tasks/change`.
-#[skip_serializing_none]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ChangedTasks {
-    /// The number of changed tasks; in a dry run, the number that would be changed.
-    pub changed: u64,
-    /// In a dry run, up to 10 of these tasks.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub examples: Vec<TaskId>,
-    /// `queue_full` if a queue became full before all tasks were retried; otherwise left out.
-    pub stopped: Option<Code>,
-    /// The matching tasks that were left alone; left out if there are none.
-    pub skipped: Option<Skipped>,
-}
-
 impl TaskFilter {
     /// Checks that all fields have allowed values.
     ///
@@ -214,6 +177,9 @@ impl TaskFilter {
                 InvalidField::check_millis(field, age, 0, DELAY_MAX)?;
             }
         }
+        if self.since.zip(self.until).is_some_and(|(since, until)| until <= since) {
+            return Err(InvalidField::new("until", "must be later than `since`"));
+        }
         Ok(())
     }
 }
@@ -234,6 +200,8 @@ impl From<TaskFilter> for TasksQuery {
             failure,
             min_age_ms,
             max_age_ms,
+            since,
+            until,
             ..
         } = filter;
         Self {
@@ -250,27 +218,9 @@ impl From<TaskFilter> for TasksQuery {
             failure,
             min_age_ms,
             max_age_ms,
+            since,
+            until,
             ..Self::default()
         }
-    }
-}
-
-impl ChangeTasksRequest {
-    /// Checks that all fields have allowed values.
-    ///
-    /// # Errors
-    /// The first invalid field.
-    pub fn check(self) -> Result<Self, InvalidField> {
-        if self.filter == TaskFilter::default() {
-            return Err(InvalidField::new("filter", "must have at least one field"));
-        }
-        if self.max == Some(0) {
-            return Err(InvalidField::new("max", "must be at least 1, or null for all"));
-        }
-        if self.records.is_some() && self.action != TaskAction::Retry {
-            return Err(InvalidField::new("records", "needs the action `retry`"));
-        }
-        self.filter.check().map_err(|invalid| invalid.within("filter"))?;
-        Ok(self)
     }
 }

@@ -1,6 +1,7 @@
 //! Tasks: the producer's request ([`NewTask`]), the current state ([`TaskDocument`]) and the past
 //! events ([`TaskHistory`]).
 
+mod change;
 mod document;
 mod endings;
 mod enqueue;
@@ -24,6 +25,7 @@ use serde_with::skip_serializing_none;
 use crate::InvalidField;
 use crate::json::Rfc3339;
 
+pub use change::*;
 pub use document::*;
 pub use endings::*;
 pub use enqueue::*;

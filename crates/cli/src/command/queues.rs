@@ -12,6 +12,7 @@ use ferry_client::{Client, Error};
 use ferry_types::QueueName;
 use serde::Deserialize;
 
+use super::Filter;
 use super::records::{RecordsOption, skipped};
 use crate::arguments::{self, Global};
 use crate::document::{Document, fetch, indent};
@@ -81,9 +82,16 @@ enum Action {
     /// Make dead tasks ready again and reset their attempts
     Redrive(Redrive),
     /// Move tasks to another queue, or from a dead-letter queue back to their own
+    #[command(mut_arg("queue", |arg| arg.hide(true)))]
     Move {
         /// Queue name
-        queue: QueueName,
+        #[arg(value_name = "QUEUE")]
+        source: QueueName,
+        #[command(flatten)]
+        filter: Box<Filter>,
+        /// Move this number of tasks a second, and go on after the command has ended; 0 ends such a move
+        #[arg(long, value_name = "N")]
+        per_second: Option<u32>,
         /// Queue to which the tasks move [default: the one in which each has died]
         #[arg(long, value_name = "QUEUE")]
         to: Option<QueueName>,
@@ -144,11 +152,13 @@ impl Queues {
             }
             Action::Purge(purge) => purge.run(global).await,
             Action::Redrive(redrive) => redrive.run(global).await,
-            Action::Move { queue, to, max, records } => {
+            Action::Move { source: queue, filter, per_second, to, max, records } => {
                 let mut request = MoveRequest::default();
                 (request.to, request.max, request.records) = (to, max, records.choice());
+                (request.filter, request.per_second) = (filter.into_filter(), per_second);
                 let moved = fetch(global.bulk_client().await?.move_tasks(&queue, &request)).await?;
                 let stopped = match moved.stopped {
+                    _ if per_second > Some(0) => " so far; the move goes on",
                     None => "",
                     Some(ferry_api::Code::Forbidden) => {
                         "; tasks for queues that the API key may not use stayed"

@@ -1,3 +1,4 @@
+mod change;
 mod durable;
 mod filter;
 mod tables;
@@ -5,24 +6,20 @@ mod watch;
 
 use std::io::{self, IsTerminal};
 
-use clap::{ArgGroup, Args, Subcommand};
-use ferry_api::{
-    ChangeTaskRequest, ChangeTasksRequest, Code, OldRecords, TaskAction, TaskDocument, TaskOrder,
-    TaskState, TasksQuery, error_text,
-};
-use ferry_client::{Client, Error, Request};
-use ferry_types::{TaskId, Timestamp, limits};
+use clap::{Args, Subcommand};
+use ferry_api::{TaskAction, TaskDocument, TaskOrder, TasksQuery, error_text};
+use ferry_client::Client;
+use ferry_types::{QueueName, TaskId, limits};
 
-use super::records;
-use crate::arguments::{self, Global};
+use super::records::RecordsOption;
+use crate::arguments::Global;
 use crate::document::{Document, fetch, indent, to_json};
 use crate::failure::Failure;
-use crate::output;
-use crate::payload;
+use change::{Many, OneOrMany, Set};
 pub(crate) use filter::Filter;
 use tables::{history_table, table};
 
-/// Find, inspect, cancel and retry tasks
+/// Find, inspect, change and repair tasks
 #[derive(Debug, Args)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -35,7 +32,9 @@ use tables::{history_table, table};
   ferry tasks set t42 --priority 9 --delay 0s
   ferry tasks signal t42 approved true
   ferry tasks cancel t42
-  ferry tasks retry --queue mail --error timeout --dry-run"
+  ferry tasks retry --queue mail --error timeout --dry-run
+  ferry tasks retry --type order --from charge
+  ferry tasks copy --type invoice --since 2026-01-31T18:00:00Z --dry-run"
 )]
 pub(crate) struct Tasks {
     #[command(subcommand)]
@@ -91,7 +90,7 @@ enum Action {
         /// Task id
         task: TaskId,
     },
-    /// Change the payload, priority or time of a task that waits, also for a retry
+    /// Change the time or options of tasks that wait, the options of dead ones, or the payload of one task
     Set(Set),
     /// Cancel tasks; their workers are notified when they next extend or settle the lease
     Cancel(OneOrMany),
@@ -101,47 +100,18 @@ enum Action {
     RunNow(OneOrMany),
     /// Delete tasks that are not leased
     Delete(Many),
-}
-
-#[derive(Debug, Args)]
-#[command(group = ArgGroup::new("change").required(true).multiple(true))]
-struct Set {
-    /// Task id
-    task: TaskId,
-    /// New payload; text that is not JSON is sent as a JSON string
-    #[arg(long, value_name = "JSON", group = "change")]
-    payload: Option<String>,
-    /// New priority from 0 (lowest) to 9 (highest)
-    #[arg(long, value_name = "N", group = "change")]
-    priority: Option<u8>,
-    /// New time at which the task is due, for example 2026-01-31T12:00:00Z
-    #[arg(long, value_name = "TIME", value_parser = arguments::timestamp, group = "change")]
-    run_at: Option<Timestamp>,
-    /// New delay from now until the task is due, such as 30s
-    #[arg(long, value_name = "DURATION", value_parser = arguments::duration, group = "change")]
-    #[arg(conflicts_with = "run_at")]
-    delay: Option<u64>,
-}
-
-#[derive(Debug, Args)]
-struct OneOrMany {
-    /// Task id
-    #[arg(required_unless_present = "filter", conflicts_with_all = ["filter", "max", "dry_run"])]
-    task: Option<TaskId>,
-    #[command(flatten)]
-    many: Many,
-}
-
-#[derive(Debug, Args)]
-struct Many {
-    #[command(flatten)]
-    filter: Filter,
-    /// Maximum number of tasks, oldest first [default: all]
-    #[arg(long, value_name = "N")]
-    max: Option<u64>,
-    /// Count the tasks without changing them
-    #[arg(long)]
-    dry_run: bool,
+    /// Run succeeded tasks again as new ones, with all their effects; needs --since, --newer-than or --max
+    Copy(Many),
+    /// Move tasks out of --queue; for a move at a rate, use `ferry queues move`
+    Move {
+        #[command(flatten)]
+        tasks: Many,
+        /// Queue to which the tasks move [default: the one in which each has died]
+        #[arg(long, value_name = "QUEUE")]
+        to: Option<QueueName>,
+        #[command(flatten)]
+        records: RecordsOption,
+    },
 }
 
 impl Tasks {
@@ -174,24 +144,23 @@ impl Tasks {
             }
             Some(Action::Watch(watch)) => watch.run(&client, global).await,
             Some(Action::Signal(signal)) => signal.run(&client, global).await,
-            Some(Action::Set(set)) => {
-                let request = ChangeTaskRequest {
-                    payload: set.payload.as_deref().map(payload::argument).transpose()?,
-                    payload_base64: None,
-                    priority: set.priority,
-                    run_at: set.run_at,
-                    delay_ms: set.delay,
-                };
-                global.output().show_indented(&fetch(client.change_task(set.task, &request)).await?)
-            }
+            Some(Action::Set(set)) => set.run(&client, global).await,
             Some(Action::Cancel(tasks)) => {
-                tasks.run(global, |task| client.cancel(task), TaskAction::Cancel, None).await
+                tasks.run(global, |task| client.cancel(task), TaskAction::Cancel, |_| {}).await
             }
             Some(Action::Retry(retry)) => retry.run(&client, global).await,
             Some(Action::RunNow(tasks)) => {
-                tasks.run(global, |task| client.run_now(task), TaskAction::RunNow, None).await
+                tasks.run(global, |task| client.run_now(task), TaskAction::RunNow, |_| {}).await
             }
-            Some(Action::Delete(tasks)) => tasks.run(global, TaskAction::Delete, None).await,
+            Some(Action::Delete(tasks)) => tasks.run(global, TaskAction::Delete, |_| {}).await,
+            Some(Action::Copy(tasks)) => tasks.run(global, TaskAction::Copy, |_| {}).await,
+            Some(Action::Move { tasks, to, records }) => {
+                tasks
+                    .run(global, TaskAction::Move, |it| {
+                        (it.to, it.records) = (to, records.choice())
+                    })
+                    .await
+            }
         }
     }
 }
@@ -220,71 +189,6 @@ impl List {
             }
         }
     }
-}
-
-impl OneOrMany {
-    async fn run(
-        self,
-        global: &Global,
-        one: impl FnOnce(TaskId) -> Request<TaskDocument>,
-        action: TaskAction,
-        records: Option<OldRecords>,
-    ) -> Result<(), Failure> {
-        let Some(task) = self.task else { return self.many.run(global, action, records).await };
-        match fetch(one(task)).await {
-            Ok(changed) => global.output().show_indented(&changed),
-            Err(error) => Err(with_dependencies(error, &global.client()?, task).await),
-        }
-    }
-}
-
-impl Many {
-    async fn run(
-        self,
-        global: &Global,
-        action: TaskAction,
-        records: Option<OldRecords>,
-    ) -> Result<(), Failure> {
-        let Self { filter, max, dry_run } = self;
-        let request =
-            ChangeTasksRequest { action, filter: filter.into_filter(), max, dry_run, records };
-        let changed = fetch(global.bulk_client().await?.change_tasks(&request)).await?;
-        global.output().show(&changed, |changed| {
-            let count = output::tasks(changed.changed);
-            let verb = match (action, dry_run) {
-                (TaskAction::Cancel, false) => "cancelled",
-                (TaskAction::Retry, false) => "retried",
-                (TaskAction::RunNow, false) => "made ready:",
-                (TaskAction::Delete, false) => "deleted",
-                (TaskAction::Cancel, true) => "would cancel",
-                (TaskAction::Retry, true) => "would retry",
-                (TaskAction::RunNow, true) => "would make ready:",
-                (TaskAction::Delete, true) => "would delete",
-            };
-            let stopped = match changed.stopped {
-                None => String::new(),
-                Some(Code::QueueFull) => "; the queue is full".to_owned(),
-                Some(_) => format!("; stopped by {}", changed.word("stopped")),
-            };
-            let ids: Vec<String> = changed.examples.iter().map(ToString::to_string).collect();
-            let more = if changed.changed > ids.len() as u64 { ", ..." } else { "" };
-            let examples =
-                if ids.is_empty() { String::new() } else { format!(": {}{more}", ids.join(", ")) };
-            format!("{verb} {count}{stopped}{examples}{}", records::skipped(changed.skipped))
-        })
-    }
-}
-
-/// Adds what a task waits for, if a change was refused because the task is blocked.
-async fn with_dependencies(error: Error, client: &Client, task: TaskId) -> Failure {
-    let is_blocked =
-        matches!(&error, Error::Refused(problem) if problem.state == Some(TaskState::Blocked));
-    let failure = Failure::from(error);
-    if is_blocked && let Ok(TaskDocument { waits_for: Some(reason), .. }) = client.task(task).await
-    {
-        return Failure::new(format!("{}. {}", failure.line().unwrap_or_default(), reason.message));
-    }
-    failure
 }
 
 /// Formats a task as JSON without its last error, followed by the lines of that error.

@@ -15,6 +15,9 @@ use super::Client;
 use crate::Request;
 
 /// Tasks, leases and workflows.
+/// Number of tasks that a change names for each outcome.
+const EXAMPLES_MAX: usize = 10;
+
 impl Client {
     /// Enqueues a task. The response contains its id and state.
     pub fn enqueue(&self, queue: &QueueName, task: NewTask) -> Request<TaskDocument> {
@@ -77,12 +80,43 @@ impl Client {
         self.read(routes::LIST_FAILURES, None, query)
     }
 
-    /// Cancels, retries, runs or deletes all tasks that match a filter. A dry run only counts them.
+    /// Changes all tasks that match a filter, with one request. A dry run only counts them.
     pub fn change_tasks(&self, request: &ChangeTasksRequest) -> Request<ChangedTasks> {
         self.write(routes::CHANGE_TASKS, None, request)
     }
 
-    /// Changes the payload, priority or time of a task that waits, also for a retry.
+    /// Like [`change_tasks`](Self::change_tasks), with a request for each page, so that no number of tasks
+    /// is too large for the timeout. `on_page` gets the numbers so far.
+    ///
+    /// # Errors
+    /// That of a request. The earlier pages stay changed.
+    pub async fn change_tasks_in_pages(
+        &self,
+        request: &ChangeTasksRequest,
+        mut on_page: impl FnMut(&ChangedTasks),
+    ) -> Result<ChangedTasks, crate::Error> {
+        let (mut request, mut all) =
+            (ChangeTasksRequest { paged: true, ..request.clone() }, ChangedTasks::default());
+        let add = |examples: &mut Vec<TaskId>, more: Vec<TaskId>| {
+            examples.extend(more.into_iter().take(EXAMPLES_MAX.saturating_sub(examples.len())))
+        };
+        loop {
+            let page = self.change_tasks(&request).await?;
+            (all.changed, all.stopped, all.skipped) =
+                (page.changed, page.stopped.or(all.stopped), page.skipped);
+            add(&mut all.examples, page.examples);
+            for (reason, ids) in page.skipped_examples {
+                add(all.skipped_examples.entry(reason).or_default(), ids);
+            }
+            on_page(&all);
+            request.page_token = page.next_page_token;
+            if request.page_token.is_none() {
+                return Ok(all);
+            }
+        }
+    }
+
+    /// Changes the payload, time or options of a task that waits, or the options of a dead one.
     pub fn change_task(&self, task: TaskId, request: &ChangeTaskRequest) -> Request<TaskDocument> {
         self.write(routes::CHANGE_TASK, Some(&task.to_string()), request)
     }

@@ -1,8 +1,10 @@
 //! The jobs that match a filter.
 
 use ferry_api::{
-    ChangeTasksRequest, Code, OldRecords, Skipped, TaskAction, TaskDocument, TaskFilter, TasksQuery,
+    ChangeTasksRequest, ChangedTasks, Code, KeyDocument, KeysQuery, OldRecords, TaskAction,
+    TaskChanges, TaskDocument, TaskFilter, TasksQuery,
 };
+use ferry_types::QueueName;
 use ferry_types::limits::PAGE_MAX;
 
 use super::{App, Job};
@@ -13,6 +15,7 @@ use crate::Error;
 pub struct Jobs {
     app: App,
     filter: TaskFilter,
+    is_dry_run: bool,
 }
 
 impl App {
@@ -20,7 +23,7 @@ impl App {
     pub fn jobs(&self, mut filter: TaskFilter) -> Jobs {
         let queue = self.declared.queue_of(filter.task_type.as_deref().unwrap_or_default());
         filter.queue.get_or_insert(queue);
-        Jobs { app: self.clone(), filter }
+        Jobs { app: self.clone(), filter, is_dry_run: false }
     }
 }
 
@@ -73,19 +76,103 @@ impl Jobs {
         self.change(TaskAction::Delete, None).await
     }
 
-    async fn change(&self, action: TaskAction, records: Option<OldRecords>) -> Result<u64, Error> {
-        let filter = self.filter.clone();
-        let request = ChangeTasksRequest { action, filter, max: None, dry_run: false, records };
-        let changed = or_nothing(self.app.client()?.change_tasks(&request).await)?;
-        if let Some(Skipped { failure_tasks, handled, .. }) = changed.skipped {
-            tracing::warn!(
-                failure_tasks,
-                handled,
-                "skipped failure tasks, or jobs whose failure was handled"
-            );
-        }
-        Ok(changed.changed)
+    /// Retries the dead jobs from a durable step, which runs again with all later ones. Returns their number.
+    pub async fn retry_from(&self, step: &str) -> Result<u64, Error> {
+        self.send(ChangeTasksRequest {
+            from_step: Some(step.into()),
+            ..self.request(TaskAction::Retry)
+        })
+        .await
     }
+
+    /// Changes options of the waiting and dead jobs. Returns their number.
+    pub async fn update(&self, changes: TaskChanges) -> Result<u64, Error> {
+        self.send(ChangeTasksRequest { set: Some(changes), ..self.request(TaskAction::Set) }).await
+    }
+
+    /// Enqueues a copy of each succeeded job, which repeats all its effects. Returns their number. Needs
+    /// `since` in the filter, or `max`.
+    pub async fn copy(&self, max: Option<u64>) -> Result<u64, Error> {
+        self.send(ChangeTasksRequest { max, ..self.request(TaskAction::Copy) }).await
+    }
+
+    /// Moves the ready, retrying and dead jobs to another queue, or dead letters back. Returns their number.
+    pub async fn move_to(&self, to: Option<QueueName>) -> Result<u64, Error> {
+        self.send(ChangeTasksRequest { to, ..self.request(TaskAction::Move) }).await
+    }
+
+    /// Returns a selection whose changes only count the jobs that they would change.
+    #[must_use]
+    pub fn dry_run(&self) -> Self {
+        Self { is_dry_run: true, ..self.clone() }
+    }
+
+    /// Keeps all workers from starting jobs with the key. The filter must have only a key and a queue.
+    pub async fn pause(&self) -> Result<(), Error> {
+        let (queue, key) = self.only_key()?;
+        self.app.client()?.pause_key(queue, key).await
+    }
+
+    /// Ends the pause of the key.
+    pub async fn resume(&self) -> Result<(), Error> {
+        let (queue, key) = self.only_key()?;
+        self.app.client()?.resume_key(queue, key).await
+    }
+
+    /// Counts the unfinished and dead jobs of up to `limit` keys: the paused ones, and then the largest. The
+    /// filter may have a queue, a type, a key and a failure.
+    pub async fn count_by_key(&self, limit: usize) -> Result<Vec<KeyDocument>, Error> {
+        let mut rest = self.filter.clone();
+        let (key, task_type, failure) =
+            (rest.key.take(), rest.task_type.take(), rest.failure.take());
+        let queue = rest.queue.take().filter(|_| rest == TaskFilter::default());
+        let queue = queue.ok_or(Error::Invalid(
+            "count_by_key needs a filter with only a queue, type, key or failure".into(),
+        ))?;
+        let query = KeysQuery { key, task_type, failure, limit: Some(limit), count_max: None };
+        Ok(or_nothing(self.app.client()?.keys(&queue, &query).await)?.keys)
+    }
+
+    fn only_key(&self) -> Result<(&QueueName, &str), Error> {
+        let rest = TaskFilter { queue: None, key: None, ..self.filter.clone() };
+        let both = self.filter.queue.as_ref().zip(self.filter.key.as_deref());
+        let rule = "a pause needs a filter with only a key and a queue, and has no dry run";
+        both.filter(|_| rest == TaskFilter::default() && !self.is_dry_run)
+            .ok_or(Error::Invalid(rule.into()))
+    }
+
+    fn request(&self, action: TaskAction) -> ChangeTasksRequest {
+        ChangeTasksRequest {
+            dry_run: self.is_dry_run,
+            ..ChangeTasksRequest::new(action, self.filter.clone())
+        }
+    }
+
+    async fn change(&self, action: TaskAction, records: Option<OldRecords>) -> Result<u64, Error> {
+        let request = ChangeTasksRequest { records, ..self.request(action) };
+        or_nothing(self.app.client()?.change_tasks(&request).await).map(warn_of_skips)
+    }
+
+    /// Sends a change that may take long.
+    async fn send(&self, request: ChangeTasksRequest) -> Result<u64, Error> {
+        let changed = self.app.client()?.change_tasks_in_pages(&request, |_| {}).await;
+        // The missing queue may be the target.
+        if request.to.is_some() { changed } else { or_nothing(changed) }.map(warn_of_skips)
+    }
+}
+
+/// Returns the number of changed jobs.
+fn warn_of_skips(changed: ChangedTasks) -> u64 {
+    for (reason, count) in changed.skipped.unwrap_or_default().reasons() {
+        if count > 0 {
+            let examples = changed.skipped_examples.get(reason);
+            tracing::warn!(reason, count, ?examples, "a change has skipped jobs");
+        }
+    }
+    if changed.stopped.is_some() {
+        tracing::warn!(changed = changed.changed, "a change has stopped at a full queue");
+    }
+    changed.changed
 }
 
 /// A queue that does not exist yet has no jobs.

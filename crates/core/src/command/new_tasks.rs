@@ -14,17 +14,21 @@ impl Command {
             Self::SubmitWorkflow(submit) => (&[], Box::new(submit.tasks.iter().map(|it| &it.task))),
             Self::Import(import) => (&[], Box::new(import.tasks.iter().map(|it| &it.task.task))),
             Self::Transact(all) => (&[], Box::new(all.enqueues().flat_map(|it| &it.tasks))),
+            Self::ChangeTasks(change) => {
+                let copies = change.plan.iter().flat_map(|it| &it.tasks).flat_map(|it| &it.copy);
+                (&[], Box::new(copies.flat_map(|it| &it.tasks)))
+            }
             _ => (&[], Box::new(std::iter::empty())),
         };
         own.iter().chain(others)
     }
 
-    /// Sets the generation of the new tasks, except for imported ones.
+    /// Sets the generation of the new tasks, except for imported ones and copies.
     pub fn set_generation(&mut self, generation: u32) {
         self.change_new_tasks(|task| task.generation = generation);
     }
 
-    /// Changes the new tasks, except for imported ones.
+    /// Changes the new tasks, except for imported ones and copies.
     pub fn change_new_tasks(&mut self, set: impl Fn(&mut NewTask) + Copy) {
         match self {
             Self::Enqueue(enqueue) => enqueue.tasks.iter_mut().for_each(set),

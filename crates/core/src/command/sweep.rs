@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use super::{ChangeTask, Plan, Skipped};
 use crate::state::StateName;
 
 /// Progress of an operation that visits many tasks in several commands.
@@ -21,17 +22,6 @@ pub struct Sweep {
     /// The tasks that were left alone so far.
     #[prost(message, optional, tag = "4")]
     pub skipped: Option<Skipped>,
-}
-
-/// Numbers of matching tasks that an operation has left alone.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct Skipped {
-    /// Failure tasks and their descendants.
-    #[prost(uint64, tag = "1")]
-    pub failure_tasks: u64,
-    /// Dead tasks whose failure was handled.
-    #[prost(uint64, tag = "2")]
-    pub handled: u64,
 }
 
 /// Changes all tasks that match a filter and whose state allows the change.
@@ -76,6 +66,13 @@ pub struct ChangeTasks {
     /// The fate of the records of dead tasks that have caused a failure task.
     #[prost(enumeration = "super::OldRecords", tag = "12")]
     pub records: i32,
+    /// The new values for `Set`, without a task and a payload.
+    #[prost(message, optional, boxed, tag = "13")]
+    pub set: Option<Box<ChangeTask>>,
+    /// The tasks of this command, if their change needs what `apply` cannot read. It makes `Retry` a retry
+    /// from a step, and `Copy` needs it.
+    #[prost(message, optional, tag = "14")]
+    pub plan: Option<Plan>,
 }
 
 /// The tasks in whose spilled errors the leader has found a text.
@@ -121,6 +118,10 @@ pub enum TaskAction {
     /// Moves ready, retrying and dead tasks to another queue, and resets their attempts.
     /// Scheduled tasks move if the filter names their state.
     Move = 4,
+    /// Changes options of waiting and dead tasks.
+    Set = 5,
+    /// Enqueues copies of succeeded tasks. Cancelled and expired ones count if the filter names their state.
+    Copy = 6,
 }
 
 impl ChangeTasks {
@@ -143,6 +144,15 @@ impl ChangeTasks {
                 StateName::Leased,
                 StateName::Retrying,
             ],
+            TaskAction::Set => &[
+                StateName::Scheduled,
+                StateName::Blocked,
+                StateName::Ready,
+                StateName::Retrying,
+                StateName::Dead,
+            ],
+            TaskAction::Copy if self.filter.state.is_none() => &[StateName::Succeeded],
+            TaskAction::Copy => &[StateName::Succeeded, StateName::Cancelled, StateName::Expired],
             TaskAction::Retry => &[StateName::Dead],
             TaskAction::RunNow => &[StateName::Scheduled, StateName::Retrying],
             TaskAction::Delete => &[

@@ -62,4 +62,24 @@ pub struct ChangeTask {
     /// New delay, counted from the time of the entry.
     #[prost(uint64, optional, tag = "6")]
     pub delay_ms: Option<u64>,
+    /// New number of failed attempts before the task is dead.
+    #[prost(uint32, optional, tag = "7")]
+    pub max_attempts: Option<u32>,
+    /// New backoff.
+    #[prost(message, optional, tag = "8")]
+    pub retry: Option<super::RetryPolicy>,
+    /// New maximum duration of an attempt.
+    #[prost(uint64, optional, tag = "9")]
+    pub time_limit_ms: Option<u64>,
+}
+
+impl ChangeTask {
+    pub(crate) const fn has_options(&self) -> bool {
+        self.max_attempts.is_some() || self.retry.is_some() || self.time_limit_ms.is_some()
+    }
+
+    /// Returns false if it changes the payload or the time.
+    pub(crate) const fn suits_dead_tasks(&self) -> bool {
+        self.payload.is_none() && self.run_at_ms.is_none() && self.delay_ms.is_none()
+    }
 }

@@ -12,6 +12,7 @@ mod locks;
 mod output;
 mod rates;
 mod records;
+mod repairs;
 mod spilling;
 mod stays;
 mod tables;

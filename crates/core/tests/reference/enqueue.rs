@@ -141,6 +141,9 @@ impl Reference {
         let due = new.run_at_ms.unwrap_or(self.requested_at(&new) + new.delay_ms);
         let max_delay = new.options.unique.and_then(|unique| unique.max_delay_ms);
         self.replace_fields(ChangeTask {
+            max_attempts: None,
+            retry: None,
+            time_limit_ms: None,
             task,
             payload: Some(new.payload),
             payload_is_bytes: new.payload_is_bytes,

@@ -4,7 +4,7 @@ use std::hash::Hasher;
 
 use ferry_core::command::{
     ChangeTask, ChangeTasks, DeleteLimit, LimitScope, LimitSettings, PauseQueue, PutLimit,
-    TaskAction, TaskFilter,
+    SkipReason, SkippedTask, TaskAction, TaskFilter,
 };
 use ferry_core::rejection::{TaskNotFound, WrongState};
 use ferry_core::reply::{QueuePaused, Swept, TaskChanged};
@@ -79,7 +79,8 @@ impl Reference {
         let id = change.task;
         let task = self.find_task(id)?;
         let (queue, bytes) = (task.queue.clone(), task.row.payload_bytes);
-        if !task.is_waiting() {
+        let suits_dead = change.payload.is_none() && change.delay_ms.or(change.run_at_ms).is_none();
+        if !(task.is_waiting() || task.is(StateName::Dead) && suits_dead) {
             return Err(wrong_state(id, task.row.state()));
         }
         let new_bytes = change.payload.as_ref().map_or(bytes, |payload| payload.len() as u64);
@@ -156,6 +157,19 @@ impl Reference {
         if let Some(queue) = queues.find(|queue| !self.queues.contains_key(*queue)) {
             return Err(not_found(queue));
         }
+        let mut swept = Swept::default();
+        let skip = |swept: &mut Swept, task, reason: SkipReason| {
+            *swept.skipped.get_or_insert_default().counts_mut()[reason as usize] += 1;
+            SkippedTask { task, reason: reason.into() }.add_to(&mut swept.examples);
+        };
+        let wrong = self.tasks.iter().filter(|task| {
+            let is_named = filter.state.is_some() && change.max != Some(0);
+            is_named
+                && !task.is_queue_deleted()
+                && matches(task, filter)
+                && !has_state_for(task, change)
+        });
+        wrong.for_each(|task| skip(&mut swept, task.row.id, SkipReason::WrongState));
         let max = change.max.map_or(usize::MAX, |max| usize::try_from(max).unwrap_or(usize::MAX));
         let tasks = self.tasks.iter().filter(|task| !task.is_queue_deleted());
         let found = tasks.filter(|task| self.is_changeable(task, change) && matches(task, filter));
@@ -186,35 +200,30 @@ impl Reference {
                     .require_capacity(&queue, 1, bytes)
                     .map(|()| self.reset_attempts(id, EventName::Redriven)),
                 TaskAction::Move => self.move_task(id, target.expect("the task can move"), None),
+                TaskAction::Set | TaskAction::Copy => {
+                    unreachable!("`bounds/repairs.rs` has their law")
+                }
             };
+            if changed.is_err() && skips_full {
+                skip(&mut swept, id, SkipReason::QueueFull);
+            }
             done += u64::from(changed.is_ok());
             full = full.or(changed.err());
         }
         self.free_earlier_keys(change);
         match full {
             Some(full) if done == 0 => Err(full),
-            full => Ok(Reply::TasksChanged(Swept {
-                tasks: done,
-                next: None,
-                full: full.is_some(),
-                ..Swept::default()
-            })),
+            full => {
+                Ok(Reply::TasksChanged(Swept { tasks: done, full: full.is_some(), ..swept }.into()))
+            }
         }
     }
 
     fn is_changeable(&self, task: &Task, change: &ChangeTasks) -> bool {
-        use StateName::{Dead, Leased, Ready, Retrying, Scheduled};
-        match change.action() {
-            TaskAction::Cancel => !task.row.state().is_finished(),
-            TaskAction::Retry => task.is(Dead),
-            TaskAction::RunNow => task.is(Scheduled) || task.is(Retrying),
-            TaskAction::Delete => change.force || (!task.is(Leased) && !task.row.held),
-            TaskAction::Move => {
-                ([Ready, Retrying, Dead].contains(&task.row.state())
-                    || change.filter.state() == Scheduled)
-                    && self.destination(task, change.to.as_ref()).is_some()
-            }
-        }
+        has_state_for(task, change)
+            && (change.action() != TaskAction::Delete || change.force || !task.row.held)
+            && (change.action() != TaskAction::Move
+                || self.destination(task, change.to.as_ref()).is_some())
     }
 
     fn reset_attempts(&mut self, id: u64, event: EventName) {
@@ -240,6 +249,21 @@ impl Reference {
         let is_visible = |task: &&Task| task.row.id == id && !task.is_queue_deleted();
         let not_found = Rejection::TaskNotFound(TaskNotFound { task: id, item: None });
         self.tasks.iter().find(is_visible).ok_or(not_found)
+    }
+}
+
+fn has_state_for(task: &Task, change: &ChangeTasks) -> bool {
+    use StateName::{Dead, Leased, Ready, Retrying, Scheduled};
+    match change.action() {
+        TaskAction::Cancel => !task.row.state().is_finished(),
+        TaskAction::Retry => task.is(Dead),
+        TaskAction::RunNow => task.is(Scheduled) || task.is(Retrying),
+        TaskAction::Delete => change.force || !task.is(Leased),
+        TaskAction::Move => {
+            [Ready, Retrying, Dead].contains(&task.row.state())
+                || change.filter.state() == Scheduled
+        }
+        TaskAction::Set | TaskAction::Copy => false,
     }
 }
 

@@ -12,6 +12,7 @@ mod output;
 mod queues;
 pub(crate) mod records;
 mod refusals;
+mod repairs;
 pub(crate) mod sagas;
 pub(crate) mod schedule;
 mod tasks;

@@ -11,7 +11,7 @@ use super::{rows, tick};
 use crate::Golden;
 
 pub(crate) fn check(golden: &mut Golden) {
-    let skipped = Some(Skipped { failure_tasks: 941, handled: 942 });
+    let skipped = Some(Skipped { failure_tasks: 941, handled: 942, ..Skipped::default() });
     let records = OldRecords::Discard.into();
     let change = ChangeTasks { records, ..ChangeTasks::default() };
     let action = Some(Action::Release(Release { keeps_key: true, ..Release::default() }));
@@ -38,6 +38,7 @@ pub(crate) fn check(golden: &mut Golden) {
     let wrong = WrongState { obstacle: Obstacle::Handled.into(), ..WrongState::default() };
     golden.check(("rejection-obstacle", wrong));
     check_rows(golden);
+    super::repairs::check(golden);
 }
 
 fn check_rows(golden: &mut Golden) {

@@ -78,6 +78,9 @@ pub(super) fn relations() -> TaskOptions {
 
 pub(super) fn change() -> ChangeTask {
     ChangeTask {
+        max_attempts: None,
+        retry: None,
+        time_limit_ms: None,
         task: 124,
         payload: Some(Bytes::from_static(b"{}")),
         payload_is_bytes: true,

@@ -38,6 +38,9 @@ pub(crate) fn proposal(name: &str, text: &str) -> Option<Proposal> {
         "retry" => Command::Retry(Retry { task: words.id().get(), records: 0 }),
         "run_now" => Command::RunNow(RunNow { task: words.id().get() }),
         "change" => Command::ChangeTask(Box::new(ChangeTask {
+            max_attempts: None,
+            retry: None,
+            time_limit_ms: None,
             task: words.id().get(),
             payload: words.parsed("bytes").map(|size| Bytes::from(vec![b'y'; size])),
             payload_is_bytes: words.flag("binary"),

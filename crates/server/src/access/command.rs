@@ -9,7 +9,8 @@ use std::time::Duration;
 use ferry_api::CheckedDequeue;
 use ferry_api::routes::Access;
 use ferry_core::command::{
-    ChangeTasks, Command, Dequeue, Enqueue, NewTask, OnConflict, Operation, Step, TaskAction,
+    ChangeTasks, Command, Dequeue, Enqueue, NewTask, OnConflict, Operation, SkipReason, Step,
+    TaskAction,
 };
 use ferry_core::rejection::{OperationRefused, TaskNotFound, WorkerNotFound, WorkflowNotFound};
 use ferry_core::reply::Refused;
@@ -215,6 +216,15 @@ impl CommandCheck<'_> {
             change.filter.queue = Some(queue.as_str().into());
         }
         self.grants.check_filter(Permission::Manage, &change.filter)?;
+        if change.action() == TaskAction::Copy {
+            self.grants.check_filter(Permission::Read, &change.filter)?;
+            self.grants.check_filter(Permission::Produce, &change.filter)?;
+        }
+        for planned in change.plan.iter_mut().flat_map(|plan| &mut plan.tasks) {
+            if planned.retry.take_if(|retry| self.retry_from(retry.task).is_err()).is_some() {
+                planned.set_skip(SkipReason::Forbidden);
+            }
+        }
         if let Some(queue) = &change.to {
             self.queue(Permission::Produce, queue)?;
             change.leaves_records = self.records_for(queue).is_err();

@@ -196,6 +196,7 @@ pub(super) fn demand(command: &Command) -> Demand {
         Command::Transact(transact) => settlements(transact.operations.len()),
         Command::Settle(settle) => settlements(settle.items.len()),
         Command::Dequeue(dequeue) => settlements(dequeue.settle.len() + dequeue.queues.len()),
+        Command::ChangeTasks(change) if change.action() == TaskAction::Copy => Demand::Tasks,
         Command::ChangeTasks(change)
             if matches!(change.action(), TaskAction::Retry | TaskAction::Move) =>
         {

@@ -15,6 +15,7 @@ mod idempotency;
 mod jobs;
 mod leader_router;
 mod lease_holders;
+mod plans;
 mod read;
 mod records;
 mod stall;
@@ -39,7 +40,7 @@ pub(crate) use read::{prepare_local_read, prepare_read, read_disk, respond, resp
 pub(crate) use records::read_records;
 pub(crate) use stall::{note_stall, until_stalled};
 pub(crate) use stay::Wait;
-pub(crate) use sweep::{change_tasks, count_tasks, run_in_steps};
+pub(crate) use sweep::{BulkChange, run_in_steps};
 pub(crate) use task_documents::{
     existing_task_document, results_bytes_max, task_document, task_documents,
 };

@@ -97,9 +97,17 @@ async fn find_step(
     let id = TaskId::new(retry.task);
     let task = services.replica.view(|_, machine| machine.task(id));
     let Some(task) = task.filter(|it| it.state == StateName::Dead) else { return Ok(()) };
-    let all = documents(services, request, id).await?;
-    let visible =
-        access::filter_records(RecordDocument::without_void(all.clone()), task.queue.as_str());
+    retry.index = task.index.get();
+    locate_step(&documents(services, request, id).await?, task.queue.as_str(), retry)
+}
+
+/// Sets the first void record of a retry, and its children. `all` are the records of a task in this queue.
+pub(super) fn locate_step(
+    all: &[RecordDocument],
+    queue: &str,
+    retry: &mut RetryFrom,
+) -> Result<(), ApiError> {
+    let visible = access::filter_records(RecordDocument::without_void(all.to_vec()), queue);
     let steps: Vec<_> =
         visible.iter().filter_map(|(at, record)| Some((*at, record.step()?))).collect();
     let wanted = (retry.step.clone(), retry.occurrence);
@@ -108,7 +116,6 @@ async fn find_step(
 
     retry.children = children(&all[first..]).collect();
     retry.first = u32::try_from(first).expect("a task has few records");
-    retry.index = task.index.get();
     Ok(())
 }
 

@@ -5,17 +5,18 @@
 //! applied return their stored replies, and the sweep continues after them (G5).
 
 use axum::response::Response;
-use ferry_core::command::{ChangeTasks, ErrorMatches, Sweep};
+use ferry_core::Command;
+use ferry_core::command::{ChangeTasks, ErrorMatches, Plan, Sweep, TaskAction};
 use ferry_core::reply::Swept;
-use ferry_types::{Permission, TaskId};
+use ferry_types::{LogIndex, Permission, TaskId};
 use serde::Serialize;
 
-use super::errors;
 use super::idempotency::{ProposalStep, has_stored_reply};
 use super::leader_router::{LeaderRouter, RequestKind};
 use super::read::prepare_read;
 use super::typed_command::TypedCommand;
 use super::write::{Applied, propose_step};
+use super::{errors, plans};
 use crate::access;
 use crate::request::ApiRequest;
 use crate::response::{ApiError, Exit};
@@ -24,61 +25,131 @@ use crate::state::Services;
 /// Number of tasks that a dry run names.
 const EXAMPLES_MAX: usize = 10;
 
-/// Changes all tasks that match a filter.
-pub(crate) async fn change_tasks(
-    services: &Services,
-    request: &ApiRequest,
-    change: &ChangeTasks,
-) -> Result<(Applied, Swept), Exit> {
-    let needs_matches = change.filter.error_text().is_some();
-    let build = |from, is_needed: bool| async move {
-        let mut step = ChangeTasks { from, ..change.clone() };
-        if needs_matches && !is_needed && change.per_second.is_none() {
-            // Should the step run after all, it visits no task, and is repeated.
-            let until = Some(from.map_or(0, |from: Sweep| from.after));
-            step.error_matches = Some(ErrorMatches { until, ..ErrorMatches::default() });
-        } else if needs_matches {
-            services.replica.linearize(request.remaining()).await?;
-            errors::add_matches(services, request, &mut step).await?;
-        }
-        Ok(step)
-    };
-    let (mut full, mut denied) = (false, false);
-    let next = |step: &Swept| {
-        full |= step.full;
-        denied |= step.denied;
-        step.next
-    };
-    let (applied, last) = run_in_steps(services, request, build, next).await?;
-    Ok((applied, Swept { full, denied, ..last }))
+/// A change of all tasks that match a filter.
+pub(crate) struct BulkChange {
+    pub(crate) change: ChangeTasks,
+    /// The name and the occurrence of the durable step from which a retry runs the tasks.
+    pub(crate) from_step: Option<(String, u32)>,
+    /// Number of steps after which the request ends, with the position of the next.
+    pub(crate) steps_max: usize,
 }
 
-/// Counts the tasks that [`change_tasks`] would change. `render` also gets the first of them.
-pub(crate) async fn count_tasks<T: Serialize>(
+impl BulkChange {
+    pub(crate) const fn whole(change: ChangeTasks) -> Self {
+        Self { change, from_step: None, steps_max: usize::MAX }
+    }
+
+    pub(crate) async fn run(
+        &self,
+        services: &Services,
+        request: &ApiRequest,
+    ) -> Result<(Applied, Swept), Exit> {
+        let change = &self.change;
+        let needs_matches = change.filter.error_text().is_some();
+        let build = |from: Option<Sweep>, is_needed: bool| async move {
+            let mut step = ChangeTasks { from: from.or(change.from), ..change.clone() };
+            if !is_needed && change.per_second.is_none() {
+                // Should the step run after all, it visits no task, and is repeated.
+                let until = Some(step.from.map_or(0, |from| from.after));
+                step.error_matches =
+                    needs_matches.then(|| ErrorMatches { until, ..ErrorMatches::default() });
+                step.plan.iter_mut().for_each(|plan| plan.next = until);
+            } else if needs_matches || step.plan.is_some() {
+                services.replica.linearize(request.remaining()).await?;
+                if needs_matches {
+                    errors::add_matches(services, request, &mut step).await?;
+                }
+                if step.plan.is_some() {
+                    let (_, mut plan) = self.plan(services, request, &mut step).await?;
+                    if step.action() == TaskAction::Copy {
+                        plans::add_copies(services, request, &mut plan).await?;
+                    }
+                    step.plan = Some(plan);
+                }
+            }
+            Ok(step)
+        };
+        let (mut sum, mut steps) = (Swept::default(), 0);
+        let next = |step: &_| {
+            add(&mut sum, Box::as_ref(step));
+            steps += 1;
+            sum.next.filter(|_| steps < self.steps_max)
+        };
+        let (applied, _) = run_in_steps(services, request, build, next).await?;
+        Ok((applied, sum))
+    }
+
+    /// Counts the tasks that [`run`](Self::run) would change. `render` also gets the first of them.
+    pub(crate) async fn count<T: Serialize>(
+        &self,
+        services: &Services,
+        request: &ApiRequest,
+        render: impl Fn(Swept, Vec<TaskId>) -> T,
+    ) -> Result<Response, Exit> {
+        let freshness = prepare_read(services, request).await?;
+        let mut step = authorized(services, request, self.change.clone()).await?;
+        let (mut examples, mut sum, mut steps) = (Vec::new(), Swept::default(), 0);
+        loop {
+            if step.filter.error_text().is_some() {
+                errors::add_matches(services, request, &mut step).await?;
+            }
+            let (index, plan) = self.plan(services, request, &mut step).await?;
+            let planned = ChangeTasks { plan: Some(plan), ..step.clone() };
+            let plan = authorized(services, request, planned).await?.plan.unwrap_or_default();
+            let (ids, swept) =
+                services.replica.view(|_, machine| machine.preview_change(&step, &plan));
+            examples.extend(ids.into_iter().take(EXAMPLES_MAX - examples.len()));
+            add(&mut sum, &swept);
+            steps += 1;
+            if sum.next.is_none() || steps == self.steps_max {
+                return Ok(freshness.json(index, &render(sum, examples)));
+            }
+            step.from = sum.next;
+            // Yields to other requests between the steps.
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Finds the tasks of a step, and fixes its position.
+    async fn plan(
+        &self,
+        services: &Services,
+        request: &ApiRequest,
+        step: &mut ChangeTasks,
+    ) -> Result<(LogIndex, Plan), ApiError> {
+        let (index, planned) = access::view(services, request, |index, machine, grants| {
+            grants.check_filter(Permission::Manage, &step.filter)?;
+            Ok((index, machine.plan_change(step)))
+        })?;
+        let (from, mut plan) =
+            planned.map_err(|rejection| ApiError::rejected(&rejection, index))?;
+        step.from = Some(from);
+        if let Some(wanted) = &self.from_step {
+            plans::add_retries(services, request, &mut plan, wanted.clone()).await?;
+        }
+        Ok((index, plan))
+    }
+}
+
+/// Adds the reply to a step to those before it.
+fn add(sum: &mut Swept, step: &Swept) {
+    step.examples.iter().for_each(|skipped| skipped.add_to(&mut sum.examples));
+    (sum.full, sum.denied) = (sum.full || step.full, sum.denied || step.denied);
+    (sum.tasks, sum.next, sum.skipped) = (step.tasks, step.next, step.skipped);
+}
+
+/// Returns a command as the caller could propose it.
+async fn authorized(
     services: &Services,
     request: &ApiRequest,
-    mut change: ChangeTasks,
-    render: impl Fn(Swept, Vec<TaskId>) -> T,
-) -> Result<Response, Exit> {
-    let freshness = prepare_read(services, request).await?;
-    let mut examples = Vec::new();
-    loop {
-        if change.filter.error_text().is_some() {
-            errors::add_matches(services, request, &mut change).await?;
-        }
-        let (index, found) = access::view(services, request, |index, machine, grants| {
-            grants.check_filter(Permission::Manage, &change.filter)?;
-            Ok((index, machine.preview_change(&change)))
-        })?;
-        let (ids, swept) = found.map_err(|rejection| ApiError::rejected(&rejection, index))?;
-        examples.extend(ids.into_iter().take(EXAMPLES_MAX - examples.len()));
-        if swept.next.is_none() {
-            return Ok(freshness.json(index, &render(swept, examples)));
-        }
-        change.from = swept.next;
-        // Yields to other requests between the steps.
-        tokio::task::yield_now().await;
-    }
+    change: ChangeTasks,
+) -> Result<ChangeTasks, ApiError> {
+    let mut command = change.into_command();
+    access::authorize(services, request, &mut command, request.remaining()).await?;
+    let Command::ChangeTasks(change) = command else {
+        unreachable!("a check keeps the kind of a command")
+    };
+    Ok(*change)
 }
 
 /// Proposes the steps one after another, or forwards the request to the leader.

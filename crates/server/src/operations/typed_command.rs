@@ -61,7 +61,7 @@ typed_commands! {
     Retry => TaskChanged(Box<reply::TaskChanged>),
     RunNow => TaskChanged(Box<reply::TaskChanged>),
     ChangeTask => TaskChanged(Box<reply::TaskChanged>),
-    ChangeTasks => TasksChanged(reply::Swept),
+    ChangeTasks => TasksChanged(Box<reply::Swept>),
     Transact => Transacted(reply::Transacted),
     SubmitWorkflow => WorkflowSubmitted(reply::WorkflowSubmitted),
     CancelWorkflow => WorkflowCancelled(Box<reply::WorkflowCancelled>),

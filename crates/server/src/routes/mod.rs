@@ -58,7 +58,7 @@ pub(crate) fn router(process: Arc<ProcessState>) -> Router {
         .on(routes::DEQUEUE_FROM_QUEUE, leases::dequeue)
         .on(routes::DEQUEUE, leases::dequeue_from_several)
         .on(routes::LIST_TASKS, tasks::list)
-        .on(routes::CHANGE_TASKS, tasks::change_many)
+        .on(routes::CHANGE_TASKS, tasks::change_many::post)
         .on(routes::IMPORT_TASKS, tasks::import::post)
         .on(routes::GET_TASK, tasks::get)
         .on(routes::CHANGE_TASK, tasks::change)

@@ -16,7 +16,7 @@ use ferry_types::{Permission, QueueName, Timestamp};
 use hyper::StatusCode;
 
 use crate::access::{self, Grants};
-use crate::operations::{change_tasks, count_tasks, propose, respond, respond_with_page};
+use crate::operations::{BulkChange, propose, respond, respond_with_page};
 use crate::request::{ApiRequest, PathParam};
 use crate::response::{ApiError, Exit};
 use crate::state::Services;
@@ -270,7 +270,7 @@ pub(super) async fn purge(
     let (action, force) = (TaskAction::Delete.into(), request.query.flag("force", false)?);
     let free_unique_keys = request.query.flag("free_unique_keys", false)?;
     let purge = ChangeTasks { filter, action, force, free_unique_keys, ..ChangeTasks::default() };
-    let (applied, swept) = change_tasks(&services, &request, &purge).await?;
+    let (applied, swept) = BulkChange::whole(purge).run(&services, &request).await?;
     Ok(applied.json(
         StatusCode::OK,
         &Purged { purged: swept.tasks, skipped: translate::skipped(swept.skipped) },
@@ -285,7 +285,8 @@ pub(super) async fn redrive(
 ) -> Result<Response, Exit> {
     let redrive: RedriveRequest = request.json_or_default()?;
     let RedriveRequest { filter, max, dry_run, records } = redrive.check()?;
-    let filter = translate::task_filter(filter, services.replica.now());
+    let filter =
+        translate::task_filter(filter, services.replica.now(), services.replica.time_offset());
     let filter = TaskFilter { queue: Some(queue.as_str().into()), ..filter };
     let (action, records) = (TaskAction::Retry.into(), translate::old_records(records));
     let redrive = ChangeTasks { filter, action, max, records, ..ChangeTasks::default() };
@@ -295,9 +296,9 @@ pub(super) async fn redrive(
         skipped: translate::skipped(swept.skipped),
     };
     if dry_run {
-        return count_tasks(&services, &request, redrive, render).await;
+        return BulkChange::whole(redrive).count(&services, &request, render).await;
     }
-    let (applied, swept) = change_tasks(&services, &request, &redrive).await?;
+    let (applied, swept) = BulkChange::whole(redrive).run(&services, &request).await?;
     Ok(applied.json(StatusCode::OK, &render(swept, vec![])))
 }
 
@@ -312,7 +313,8 @@ pub(super) async fn move_tasks(
     if to.as_ref() == Some(&queue) {
         return Err(ApiError::invalid("to", "must be another queue").into());
     }
-    let filter = translate::task_filter(filter, services.replica.now());
+    let filter =
+        translate::task_filter(filter, services.replica.now(), services.replica.time_offset());
     let change = ChangeTasks {
         filter: TaskFilter { queue: Some(queue.as_str().into()), ..filter },
         action: TaskAction::Move.into(),
@@ -322,7 +324,7 @@ pub(super) async fn move_tasks(
         to: to.map(|queue| queue.as_str().into()),
         ..ChangeTasks::default()
     };
-    let (applied, swept) = change_tasks(&services, &request, &change).await?;
+    let (applied, swept) = BulkChange::whole(change.clone()).run(&services, &request).await?;
     if swept.denied && swept.tasks == 0 && per_second.is_none() {
         let name = request.caller.name();
         let needed = match &change.to {

@@ -1,5 +1,6 @@
 //! Tasks: enqueue, read, find, cancel, retry and run now.
 
+pub(super) mod change_many;
 pub(super) mod delete;
 pub(super) mod groups;
 pub(super) mod import;
@@ -10,20 +11,18 @@ pub(super) mod watch;
 use axum::response::Response;
 use bytes::Bytes;
 use ferry_api::headers::TRACEPARENT;
-use ferry_api::{
-    ChangeTaskRequest, ChangeTasksRequest, ChangedTasks, Code, RetryRequest, TaskDocument,
-};
+use ferry_api::{ChangeTaskRequest, RetryRequest, TaskDocument};
 use ferry_core::TaskView;
-use ferry_core::command::{Cancel, ChangeTasks, Retry, RetryFrom, RunNow};
-use ferry_core::reply::{Swept, TaskChanged};
+use ferry_core::command::{Cancel, Retry, RetryFrom, RunNow};
+use ferry_core::reply::TaskChanged;
 use ferry_types::{LogIndex, QueueName, TaskId};
 use hyper::StatusCode;
 
 use super::writes::Write;
 use crate::access;
 use crate::operations::{
-    TypedCommand, change_tasks, count_tasks, existing_task_document, find_tasks, prepare_read,
-    propose_with, read_disk, task_document, with_errors,
+    TypedCommand, existing_task_document, find_tasks, prepare_read, propose_with, read_disk,
+    task_document, with_errors,
 };
 use crate::request::{ApiRequest, Page, PathParam};
 use crate::response::{ApiError, Exit};
@@ -70,33 +69,13 @@ async fn find_task(
 /// payloads exceed the maximum size of a body.
 pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Response, Exit> {
     let page = Page::parse(&request)?;
-    let search = TaskSearch::parse(&request.query, services.replica.now())?;
+    let search =
+        TaskSearch::parse(&request.query, services.replica.now(), services.replica.time_offset())?;
     let after = page.after.as_deref().map(str::parse::<TaskId>).transpose();
     let after = after.map_err(|invalid| ApiError::invalid_name("page_token", &invalid))?;
     let freshness = prepare_read(&services, &request).await?;
     let (index, list) = find_tasks(&services, &request, &search, &page, after).await?;
     Ok(freshness.json(index, &list))
-}
-
-/// `POST /v1/tasks/change`: changes all tasks that match a filter.
-pub(super) async fn change_many(services: Services, request: ApiRequest) -> Result<Response, Exit> {
-    let change: ChangeTasksRequest = request.json()?;
-    let ChangeTasksRequest { action, filter, max, dry_run, records } = change.check()?;
-    let filter = translate::task_filter(filter, services.replica.now());
-    let (action, records) =
-        (translate::task_action(action).into(), translate::old_records(records));
-    let change = ChangeTasks { filter, action, max, records, ..ChangeTasks::default() };
-    let render = |swept: Swept, examples| ChangedTasks {
-        changed: swept.tasks,
-        examples,
-        stopped: swept.full.then_some(Code::QueueFull),
-        skipped: translate::skipped(swept.skipped),
-    };
-    if dry_run {
-        return count_tasks(&services, &request, change, render).await;
-    }
-    let (applied, swept) = change_tasks(&services, &request, &change).await?;
-    Ok(applied.json(StatusCode::OK, &render(swept, vec![])))
 }
 
 /// Returns the trace context of a request. A malformed header is ignored, as W3C Trace Context

@@ -91,6 +91,9 @@ pub(crate) fn task_change(
         priority: change.priority.map(|priority| priority.get().into()),
         run_at_ms,
         delay_ms,
+        max_attempts: change.max_attempts,
+        retry: change.retry.map(super::queue::retry_policy),
+        time_limit_ms: change.time_limit_ms,
     }
 }
 

@@ -4,6 +4,7 @@ use ferry_api as api;
 use ferry_api::TaskState;
 use ferry_core::Direction;
 use ferry_core::command::{Awaited, OldRecords, Skipped, TaskAction, TaskFilter};
+use ferry_core::row::TimeOffset;
 use ferry_types::values::parse_labels;
 use ferry_types::{FailureId, TaskId, Timestamp};
 
@@ -21,9 +22,20 @@ pub(crate) struct TaskSearch {
 }
 
 impl TaskSearch {
-    pub(crate) fn parse(query: &Query, now: Timestamp) -> Result<Self, ApiError> {
+    pub(crate) fn parse(
+        query: &Query,
+        now: Timestamp,
+        offset: TimeOffset,
+    ) -> Result<Self, ApiError> {
         let text = |name| query.get(name).map(str::to_owned);
         let age = |name| query.parsed::<u64>(name, "a number of milliseconds");
+        let time = |name| {
+            let invalid = || ApiError::invalid(name, "must be a time such as 2026-01-31T12:00:00Z");
+            query
+                .get(name)
+                .map(|text| Timestamp::parse_rfc3339(text).ok_or_else(invalid))
+                .transpose()
+        };
         let filter = api::TaskFilter {
             queue: query.parsed("queue", NAME_GRAMMAR)?,
             state: query.parsed("state", TaskState::GRAMMAR)?,
@@ -38,6 +50,8 @@ impl TaskSearch {
             failure: query.parsed("failure", "an id from GET /v1/failures")?,
             min_age_ms: age("min_age_ms")?,
             max_age_ms: age("max_age_ms")?,
+            since: time("since")?,
+            until: time("until")?,
         };
         filter.check_in_queue()?;
         let direction = match query.get("order") {
@@ -46,7 +60,7 @@ impl TaskSearch {
             Some(_) => return Err(ApiError::invalid("order", "must be oldest or newest")),
         };
         let (payload, wants_counts) = (text("payload"), query.flag("counts", false)?);
-        Ok(Self { filter: task_filter(filter, now), direction, payload, wants_counts })
+        Ok(Self { filter: task_filter(filter, now, offset), direction, payload, wants_counts })
     }
 }
 
@@ -55,7 +69,13 @@ fn labels(text: &str) -> Result<BTreeMap<String, String>, ApiError> {
 }
 
 /// Converts a checked filter. Ages are relative to `now`.
-pub(crate) fn task_filter(filter: api::TaskFilter, now: Timestamp) -> TaskFilter {
+pub(crate) fn task_filter(
+    filter: api::TaskFilter,
+    now: Timestamp,
+    offset: TimeOffset,
+) -> TaskFilter {
+    let replicated = |real| offset.replicated(real).as_millis();
+    let until = filter.until.map(|at| replicated(at).saturating_sub(1));
     let ago = |age: u64| now.as_millis().saturating_sub(age);
     TaskFilter {
         queue: filter.queue.map(|queue| queue.as_str().into()),
@@ -69,8 +89,8 @@ pub(crate) fn task_filter(filter: api::TaskFilter, now: Timestamp) -> TaskFilter
         labels: filter.labels,
         error: filter.error,
         failure: filter.failure.map(FailureId::get),
-        since_at_most_ms: filter.min_age_ms.map(ago),
-        since_at_least_ms: filter.max_age_ms.map(ago),
+        since_at_most_ms: filter.min_age_ms.map(ago).into_iter().chain(until).min(),
+        since_at_least_ms: filter.max_age_ms.map(ago).max(filter.since.map(replicated)),
     }
 }
 
@@ -88,6 +108,9 @@ pub(crate) fn task_action(action: api::TaskAction) -> TaskAction {
         api::TaskAction::Retry => TaskAction::Retry,
         api::TaskAction::RunNow => TaskAction::RunNow,
         api::TaskAction::Delete => TaskAction::Delete,
+        api::TaskAction::Set => TaskAction::Set,
+        api::TaskAction::Copy => TaskAction::Copy,
+        api::TaskAction::Move => TaskAction::Move,
     }
 }
 
@@ -103,5 +126,8 @@ pub(crate) fn old_records(choice: Option<api::OldRecords>) -> i32 {
 pub(crate) fn skipped(counts: Option<Skipped>) -> Option<api::Skipped> {
     let (counts, mut skipped) = (counts?, api::Skipped::default());
     (skipped.failure_tasks, skipped.handled) = (counts.failure_tasks, counts.handled);
+    (skipped.wrong_state, skipped.no_such_step) = (counts.wrong_state, counts.no_such_step);
+    (skipped.queue_full, skipped.forbidden) = (counts.queue_full, counts.forbidden);
+    skipped.needs_workflow = counts.needs_workflow;
     Some(skipped)
 }

@@ -15,7 +15,7 @@ const EXAMPLES: &str = "ApiKeys TaskChanges Import FailureDetails WorkflowOption
     UniqueEnds KeyRates LossRules LateChanges MoveOptions Records FreedUniqueKeys Spilling \
     MoveRules Revivals RetriesFromSteps StartOver BackoffResets CancelHandlers RecordDetails \
     Processes TaskTypes StoredRequests NackOptions LeasesAhead Output BackupKeys Quota Orphans \
-    Compensation HeldKeys Outages Precedence PausedKeys";
+    Compensation HeldKeys Outages Precedence PausedKeys Repairs";
 
 /// Every cluster uses these features, or they leave nothing that a client can read.
 const INVISIBLE: &str = "LostLeases ErrorHistory TextBytes Search UnregisteredDrain BoundedWork \
@@ -178,6 +178,14 @@ impl Example<'_> {
             "PausedKeys" => {
                 client.enqueue(name, json!({"payload": 1, "key": "k"})).await;
                 self.post("queues/*/keys/pause", json!({"key": "k"})).await;
+            }
+            "Repairs" => {
+                self.attempt("ack", json!({})).await;
+                let filter = json!({"queue": name});
+                self.post("tasks/change", json!({"action": "copy", "filter": filter, "max": 1}))
+                    .await;
+                let set = json!({"action": "set", "filter": filter, "set": {"time_limit_ms": 9}});
+                self.post("tasks/change", set).await;
             }
             "Declarations" => self.put("queues/*", json!({"declared": "{}"})).await,
             "FailureTasks" => {

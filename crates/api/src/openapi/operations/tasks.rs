@@ -63,7 +63,7 @@ pub(super) fn tasks() -> Vec<Operation> {
         write(
             CHANGE_TASKS,
             "changeTasks",
-            "Cancel, retry, run or delete all tasks that match a filter, oldest first. Tasks that are \
+            "Change all tasks that match a filter, oldest first. Tasks that are \
              enqueued later are not changed. Without a queue in the filter, this needs the permission \
              for all queues (`*`).",
         )
@@ -71,7 +71,7 @@ pub(super) fn tasks() -> Vec<Operation> {
             r#"{"action": "cancel", "filter": {"queue": "mail", "type": "charge"}, "dry_run": true}"#,
         )
         .returns::<ChangedTasks>(200)
-        .fails(&[Code::QueueNotFound, Code::QueueFull]),
+        .fails(&[Code::QueueNotFound, Code::QueueFull, Code::DiskFull, Code::MemoryFull]),
         write(
             IMPORT_TASKS,
             "importTasks",
@@ -124,7 +124,7 @@ pub(super) fn tasks() -> Vec<Operation> {
         write(
             CHANGE_TASK,
             "changeTask",
-            "Change the payload, priority or time of a waiting task. It may also wait for a retry. \
+            "Change the payload, time or options of a waiting task, or the options of a dead one. \
              Fields that you omit do not change. A new payload for a dead letter also needs the \
              permission `produce` or `manage` for the queue in which it died.",
         )

@@ -1,7 +1,7 @@
 //! The durable steps of a task, and signals.
 
 use clap::Args;
-use ferry_api::{SignalRequest, TaskAction, TaskDocument};
+use ferry_api::{ChangeTasksRequest, SignalRequest, TaskAction, TaskDocument};
 use ferry_client::Client;
 use ferry_dashboard::timeline::{Row, Timeline};
 use ferry_types::{QueueName, TaskId};
@@ -38,10 +38,10 @@ pub(super) struct Retry {
     #[command(flatten)]
     tasks: OneOrMany,
     /// Run this durable step and all later ones again; their calls start new children, with new keys
-    #[arg(long, value_name = "STEP", conflicts_with_all = ["filter", "records"])]
+    #[arg(long, value_name = "STEP")]
     from: Option<String>,
     /// Number of earlier steps with that name: 1 for the step that is listed with #2 [default: 0]
-    #[arg(long, value_name = "N", requires = "from", conflicts_with = "filter")]
+    #[arg(long, value_name = "N", requires = "from")]
     occurrence: Option<u32>,
     #[command(flatten)]
     records: RecordsOption,
@@ -50,12 +50,19 @@ pub(super) struct Retry {
 impl Retry {
     pub(super) async fn run(self, client: &Client, global: &Global) -> Result<(), Failure> {
         let records = self.records.choice();
+        if self.tasks.is_one() && self.from.is_some() && records.is_some() {
+            return Err(Failure::new("one task needs no --records with --from; leave it out"));
+        }
         let one = |task| match (&self.from, records) {
             (Some(step), _) => client.retry_from(task, step, self.occurrence.unwrap_or(0)),
             (None, Some(records)) => client.retry_with(task, records),
             (None, None) => client.retry(task),
         };
-        self.tasks.run(global, one, TaskAction::Retry, records).await
+        let many = |it: &mut ChangeTasksRequest| {
+            (it.records, it.from_step, it.occurrence) =
+                (records, self.from.clone(), self.occurrence);
+        };
+        self.tasks.run(global, one, TaskAction::Retry, many).await
     }
 }
 

@@ -1,6 +1,6 @@
 use clap::Args;
 use ferry_api::{Awaited, TaskFilter, TaskState};
-use ferry_types::{FailureId, QueueName, TaskId, WorkerName};
+use ferry_types::{FailureId, QueueName, TaskId, Timestamp, WorkerName};
 
 use crate::arguments;
 
@@ -48,6 +48,12 @@ pub(crate) struct Filter {
     /// Only tasks that entered their state within this time
     #[arg(long, value_name = "DURATION", value_parser = arguments::duration)]
     newer_than: Option<u64>,
+    /// Only tasks that entered their state at this time or later, for example 2026-01-31T12:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = arguments::timestamp)]
+    since: Option<Timestamp>,
+    /// Only tasks that entered their state before this time
+    #[arg(long, value_name = "TIME", value_parser = arguments::timestamp)]
+    until: Option<Timestamp>,
 }
 
 impl Filter {
@@ -66,6 +72,8 @@ impl Filter {
             failure,
             older_than,
             newer_than,
+            since,
+            until,
         } = self;
         TaskFilter {
             queue,
@@ -81,6 +89,8 @@ impl Filter {
             failure,
             min_age_ms: older_than,
             max_age_ms: newer_than,
+            since,
+            until,
         }
     }
 }

@@ -36,7 +36,6 @@ all_variants! {
     Permission { Produce, Consume, Manage, Read, Admin }
     PurgedState { Ready, Dead, All }
     Recurrence { Cron(_, _), EveryMs(_) }
-    TaskAction { Cancel, Retry, RunNow, Delete }
     TaskChange {
         Enqueued, Due, Leased, Extended, Released, Acked, Nacked, LeaseExpired, Cancelled, Expired,
         Retried, RunNow, Redriven, Unblocked, Removed, DependencyEnded, Changed,
@@ -49,6 +48,7 @@ all_variants! {
 }
 
 some_variants! {
+    TaskAction { Cancel, Retry, RunNow, Delete }
     Code {
         MalformedJson, InvalidArgument, UnknownField, Unauthorized, Forbidden, NotFound,
         QueueNotFound, TaskNotFound, LeaseNotFound, NodeNotFound, LimitNotFound, WorkerNotFound,

@@ -1,12 +1,16 @@
 mod paced_move;
+mod plans;
+mod progress;
 mod skips;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use ferry_types::TaskId;
 use ferry_types::limits::{DUE_PER_ENTRY_MAX, SWEPT_TASKS_PER_ENTRY_MAX};
-use ferry_types::{Permission, TaskId};
 
-use crate::command::{ChangeTasks, OldRecords, Sweep, TaskAction};
+use self::progress::Progress;
+use self::skips::Targets;
+use crate::command::{ChangeTask, ChangeTasks, OldRecords, SkipReason, Sweep, TaskAction};
 use crate::event::EventName;
 use crate::machine::Machine;
 use crate::machine::apply::ApplyContext;
@@ -15,7 +19,7 @@ use crate::machine::task::{Size, Task};
 use crate::rejection::QueueNotFound;
 use crate::reply::Swept;
 use crate::row::ErrorKey;
-use crate::view::{ApiKeyView, Direction};
+use crate::view::Direction;
 use crate::{Feature, Rejection, StateName};
 
 impl ApplyContext<'_> {
@@ -25,6 +29,9 @@ impl ApplyContext<'_> {
     /// Retried tasks keep their old positions (I6). If a queue has no space for them, the operation
     /// ends (I7), but a move back skips them. If no task fits, the command is rejected.
     pub(crate) fn change_tasks(&mut self, command: &ChangeTasks) -> Result<Swept, Rejection> {
+        if let Some(plan) = &command.plan {
+            return self.execute_plan(command, plan);
+        }
         match command.per_second.filter(|_| command.action() == TaskAction::Move) {
             Some(_) => self.begin_paced_move(command),
             None => self.change_next_tasks(command, u64::MAX),
@@ -37,85 +44,52 @@ impl ApplyContext<'_> {
         command: &ChangeTasks,
         pause_at: u64,
     ) -> Result<Swept, Rejection> {
-        let mut sweep = command.from.unwrap_or_else(|| self.machine.begin_sweep());
-        let Found { ids, mut next, examined } = self.machine.find_changeable(command, sweep)?;
+        let mut progress = Progress::new(self.machine, command);
+        let Found { ids, next, examined } =
+            self.machine.find_changeable(command, progress.sweep)?;
         self.work.add(examined);
         self.begin_part();
         let skips_full = self.machine.skips_full_queues(command);
-        let is_enough = |sweep: &Sweep| command.max.is_some_and(|max| sweep.done >= max);
-        let (mut full, mut denied, mut budget) = (None, false, DUE_PER_ENTRY_MAX);
-        let mut allowed_targets = BTreeMap::new();
+        let (mut next, mut full, mut budget) = (next.map(TaskId::get), None, DUE_PER_ENTRY_MAX);
+        let mut targets = Targets::new();
         for id in ids {
-            if is_enough(&sweep) || (full.is_some() && !skips_full) {
+            if progress.is_enough() || (full.is_some() && !skips_full) {
                 break;
             }
             // Earlier changes of this command may have cancelled the task.
             let task = self.machine.tasks.get(id);
-            if !task.is_some_and(|task| {
-                self.machine.changeable_states(command).contains(&task.state().name())
-            }) {
+            let Some(task) = task.filter(|it| self.machine.is_selected(it, command)) else {
+                continue;
+            };
+            if let Some(reason) = self.machine.skip_reason((id, task), command, &mut targets) {
+                progress.skip(id.get(), reason);
                 continue;
             }
-            if self.machine.skips(id, command, &mut sweep) {
-                continue;
-            }
-            let to = command.to.as_deref().filter(|_| self.machine.has(Feature::MoveRules));
-            if let Some(target) =
-                to.or(task.and_then(Task::died_in)).filter(|_| !command.api_key.is_empty())
-            {
-                let is_allowed = || self.machine.may_return_to(&command.api_key, target);
-                if !*allowed_targets
-                    .entry(self.machine.queues.number(target))
-                    .or_insert_with(is_allowed)
-                {
-                    denied = true;
-                    continue;
-                }
-            }
-            if command.leaves_records && self.machine.brings_records(id, command.to.as_deref())
-                || self.machine.diverts_child(id, command)
-            {
-                denied = true;
-                continue;
-            }
-            if sweep.done >= pause_at {
+            if progress.sweep.done >= pause_at {
                 budget = 0;
             }
             match self.change_one(id, command, &mut budget) {
-                Ok(true) => sweep.done += 1,
+                Ok(true) => progress.sweep.done += 1,
                 Ok(false) => {
-                    next = Some(TaskId::new(id.get() - 1));
+                    next = Some(id.get() - 1);
                     break;
                 }
                 // A move with a rate waits for room, so that no later task overtakes this one.
                 Err(_) if pause_at < u64::MAX => {
-                    let next = Some(Sweep { after: id.get() - 1, ..sweep });
-                    return Ok(Swept {
-                        tasks: sweep.done,
-                        next,
-                        full: true,
-                        denied,
-                        skipped: sweep.skipped,
-                    });
+                    return Ok(Swept { full: true, ..progress.into_reply(Some(id.get() - 1)) });
                 }
-                Err(rejection) => full = full.or(Some(rejection)),
+                Err(rejection) => {
+                    if skips_full {
+                        progress.skip(id.get(), SkipReason::QueueFull);
+                    }
+                    full = full.or(Some(rejection));
+                }
             }
         }
         if next.is_none() && !self.free_earlier_keys(command, &mut budget) {
-            next = Some(TaskId::new(sweep.after.max(sweep.before.saturating_sub(1))));
+            next = Some(progress.sweep.after.max(progress.sweep.before.saturating_sub(1)));
         }
-        let is_over = is_enough(&sweep) || (full.is_some() && !skips_full);
-        let next = next.filter(|_| !is_over).map(|after| Sweep { after: after.get(), ..sweep });
-        match full {
-            Some(rejection) if sweep.done == 0 && next.is_none() => Err(rejection),
-            full => Ok(Swept {
-                tasks: sweep.done,
-                next,
-                full: full.is_some(),
-                denied,
-                skipped: sweep.skipped,
-            }),
-        }
+        progress.finish(next.filter(|_| full.is_none() || skips_full), full)
     }
 
     /// Frees the keys of tasks that were removed before a purge, if it asks for that. This is its
@@ -168,6 +142,12 @@ impl ApplyContext<'_> {
                 self.reset_attempts(id, EventName::Redriven);
             }
             TaskAction::RunNow => self.end_delay(id),
+            TaskAction::Set => {
+                let set = command.set.as_deref().cloned().unwrap_or_default();
+                self.replace_fields(ChangeTask { task: id.get(), payload: None, ..set });
+            }
+            // Only a plan has copies.
+            TaskAction::Copy => {}
             TaskAction::Delete => {
                 if self.cancel_before_deletion(id)? {
                     if command.free_unique_keys {
@@ -184,28 +164,6 @@ impl ApplyContext<'_> {
 }
 
 impl Machine {
-    /// Returns tasks that [`ChangeTasks`] would change, and the progress of the preview. Examines a
-    /// bounded number of tasks.
-    ///
-    /// # Errors
-    /// `QueueNotFound` if the filter names a queue that does not exist.
-    pub fn preview_change(&self, command: &ChangeTasks) -> Result<(Vec<TaskId>, Swept), Rejection> {
-        let mut from = command.from.unwrap_or_else(|| self.begin_sweep());
-        let Found { mut ids, next, .. } = self.find_changeable(command, from)?;
-        ids.retain(|id| !self.skips(*id, command, &mut from));
-        let done = from.done + ids.len() as u64;
-        let next = next.filter(|_| command.max.is_none_or(|max| done < max));
-        let next = next.map(|after| Sweep { after: after.get(), done, ..from });
-        Ok((ids, Swept { tasks: done, next, full: false, denied: false, skipped: from.skipped }))
-    }
-
-    /// Returns true if an API key may return dead letters to a queue.
-    fn may_return_to(&self, api_key: &str, queue: &str) -> bool {
-        let Some((name, settings)) = self.api_keys.get(api_key) else { return false };
-        let allows = |permission| ApiKeyView { name, settings }.allows(permission, Some(queue));
-        allows(Permission::Produce) || allows(Permission::Manage)
-    }
-
     /// Returns true for a move back, whose tasks can have many targets.
     fn skips_full_queues(&self, command: &ChangeTasks) -> bool {
         command.action() == TaskAction::Move
@@ -220,30 +178,36 @@ impl Machine {
         if moves_scheduled { &[StateName::Scheduled] } else { command.states() }
     }
 
-    /// Returns true if a move would bring the records of a task into a queue that has not had them.
-    fn brings_records(&self, id: TaskId, to: Option<&str>) -> bool {
-        self.records_of_task(id) > Some(0) && to.is_some() && self.died_in(id) != to
+    /// Returns true if an operation changes a task, or says why it does not.
+    fn is_selected(&self, task: &Task, command: &ChangeTasks) -> bool {
+        let state = task.state().name();
+        self.changeable_states(command).contains(&state)
+            || self.searched_states(command).contains(&state)
+                && command.filter.state.is_none_or(|named| named == state as i32)
     }
 
-    /// Returns true if a move would let a dead letter report to its parent from another queue, although
-    /// the API key may not return it to its own.
-    fn diverts_child(&self, id: TaskId, command: &ChangeTasks) -> bool {
-        !command.api_key.is_empty()
-            && self.has(Feature::Revivals)
-            && self.former_parent(id).is_some()
-            && self.died_in(id).is_some_and(|queue| !self.may_return_to(&command.api_key, queue))
-    }
-
-    const fn begin_sweep(&self) -> Sweep {
-        Sweep { after: 0, before: self.counters.next_task, done: 0, skipped: None }
+    fn searched_states(&self, command: &ChangeTasks) -> &'static [StateName] {
+        use StateName::{Blocked, Dead, Leased, Ready, Retrying, Scheduled};
+        if command.filter.state.is_some() && self.has(Feature::Repairs) {
+            &StateName::ALL
+        } else if command.action() == TaskAction::Set {
+            &[Scheduled, Blocked, Ready, Leased, Retrying, Dead]
+        } else {
+            self.changeable_states(command)
+        }
     }
 
     fn find_changeable(&self, command: &ChangeTasks, from: Sweep) -> Result<Found, Rejection> {
-        let max = command.max.filter(|_| !self.skips_full_queues(command));
+        let changeable = self.changeable_states(command);
+        let skips_all =
+            command.filter.state.is_some() && !changeable.contains(&command.filter.state());
+        let max = command.max.filter(|_| {
+            !self.skips_full_queues(command) && !(skips_all && self.has(Feature::Repairs))
+        });
         let left = max.map_or(u64::MAX, |max| max.saturating_sub(from.done));
         let search = Search {
             filter: &command.filter,
-            states: self.changeable_states(command),
+            states: self.searched_states(command),
             after: Some(TaskId::new(from.after)),
             direction: Direction::Ascending,
             max: SWEPT_TASKS_PER_ENTRY_MAX.min(usize::try_from(left).unwrap_or(usize::MAX)),
@@ -256,10 +220,11 @@ impl Machine {
             return Err(Rejection::QueueNotFound(QueueNotFound { queue }));
         }
         let is_changeable = |id, task: &Task| match command.action() {
+            _ if skips_all => true,
             TaskAction::Delete => command.force || !task.has_lease(),
             TaskAction::Move => self.destination(id, task, command.to.as_deref()).is_some(),
             TaskAction::Retry => !task.is_undone() || self.has(Feature::Compensation),
-            TaskAction::Cancel | TaskAction::RunNow => true,
+            TaskAction::Cancel | TaskAction::RunNow | TaskAction::Set | TaskAction::Copy => true,
         };
         let matches = command.error_matches.as_ref();
         let has_error = |id: TaskId, task: &Task| {
@@ -286,7 +251,7 @@ impl Machine {
     ) -> (Vec<ErrorKey>, Option<u64>) {
         let search = Search {
             filter: &command.filter,
-            states: self.changeable_states(command),
+            states: self.searched_states(command),
             after: Some(TaskId::new(after)),
             direction: Direction::Ascending,
             max: SWEPT_TASKS_PER_ENTRY_MAX,

@@ -162,7 +162,9 @@ impl ApplyContext<'_> {
             Command::ChangeTask(change) => self.change_waiting_task(*change).map(task_changed),
             Command::RunNow(run_now) => self.run_now(run_now).map(task_changed),
             Command::PauseQueue(pause) => self.pause_queue(pause).map(Reply::QueuePaused),
-            Command::ChangeTasks(change) => self.change_tasks(&change).map(Reply::TasksChanged),
+            Command::ChangeTasks(change) => {
+                self.change_tasks(&change).map(Box::new).map(Reply::TasksChanged)
+            }
             Command::Transact(transact) => self.transact(transact).map(Reply::Transacted),
             Command::PutLimit(put) => self.put_limit(*put).map(Reply::LimitPut),
             Command::PutSchedule(put) => self.put_schedule(*put).map(Reply::SchedulePut),

@@ -139,7 +139,7 @@ impl ApplyContext<'_> {
         Ok(self.task_changed(queue, self.task_row(id)))
     }
 
-    /// Changes a task that no worker has started. A larger payload must fit into the queue (I7).
+    /// Changes a task that no worker has, or the options of a dead one. A larger payload must fit into the queue (I7).
     pub(crate) fn change_waiting_task(
         &mut self,
         command: ChangeTask,
@@ -147,7 +147,8 @@ impl ApplyContext<'_> {
         let id = TaskId::new(command.task);
         let task = self.find_task(id)?;
         let (queue, old_bytes) = (task.queue, u64::from(task.payload_bytes));
-        if !task.is_waiting() {
+        let may_be_dead = command.suits_dead_tasks() && self.machine.has(Feature::Repairs);
+        if !(task.is_waiting() || task.is_dead() && may_be_dead) {
             return Err(wrong_state(id, task.state().name()));
         }
         if command.payload.is_some() {
@@ -165,7 +166,9 @@ impl ApplyContext<'_> {
     /// Changes the given fields of a waiting task, without checks. The task keeps its position
     /// among those of its priority (I6).
     pub(crate) fn replace_fields(&mut self, change: ChangeTask) {
-        let ChangeTask { task, payload, payload_is_bytes, priority, run_at_ms, delay_ms } = change;
+        let ChangeTask {
+            task, ref payload, payload_is_bytes, priority, run_at_ms, delay_ms, ..
+        } = change;
         let (id, now) = (TaskId::new(task), self.machine.now());
         let delayed = delay_ms.map(|delay| now + Duration::from_millis(delay));
         let due = run_at_ms.map(Timestamp::from_millis).or(delayed).map(|due| due.max(now));
@@ -179,7 +182,10 @@ impl ApplyContext<'_> {
         let is_fresh = self.machine.has(Feature::FreshPayloads);
         let (mut queue, mut became_ready) = (0, false);
         self.change_task(id, EventName::Changed, |task| {
-            if let Some(payload) = &payload {
+            if change.has_options() {
+                task.override_options(&change);
+            }
+            if let Some(payload) = payload {
                 task.payload_bytes = payload_bytes(payload);
                 task.payload_is_bytes = payload_is_bytes;
                 if is_fresh && task.last_lease().is_some() {
@@ -212,7 +218,7 @@ impl ApplyContext<'_> {
             }
             queue = task.queue;
         });
-        self.changes.payloads.extend(payload.map(|payload| (id, payload)));
+        self.changes.payloads.extend(change.payload.map(|payload| (id, payload)));
         if became_ready {
             self.count(queue, Count::Ready);
         }

@@ -2,7 +2,9 @@
 
 use super::Task;
 use super::packed::Rules;
-use crate::command::{Inheritable, Inheritance, QueueSettings, Source, Sources, TaskDefaults};
+use crate::command::{
+    ChangeTask, Inheritable, Inheritance, QueueSettings, Source, Sources, TaskDefaults, TaskOptions,
+};
 
 impl Task {
     /// Returns the options that it must have now, unless it has them.
@@ -36,6 +38,32 @@ impl Task {
         if ttl_ms != new.values.ttl_ms {
             self.set_ttl_end(self.ttl_end_from(start));
         }
+    }
+
+    /// Sets options as if its call had set them, so that no deploy changes them.
+    pub(crate) fn override_options(&mut self, change: &ChangeTask) {
+        let mut new = self.inheritance();
+        macro_rules! set {
+            ($($option:ident $field:ident),*) => {$(
+                if change.$field.is_some() {
+                    new.values.$field = change.$field;
+                    new.sources = new.sources.with(Inheritable::$option, None);
+                    new.without &= !Inheritable::$option.bit();
+                }
+            )*};
+        }
+        set!(MaxAttempts max_attempts, Retry retry, TimeLimit time_limit_ms);
+        self.change_options(|options| {
+            options.set_inheritance(new);
+            options.without = new.without;
+        });
+    }
+
+    /// Returns its options without the inherited ones.
+    pub(crate) fn own_options(&self) -> TaskOptions {
+        let mut options = self.to_options();
+        options.set_inheritance(self.inheritance().renewed(None, None, None, |_| true));
+        options
     }
 
     /// Returns false if its call has set the time to live.

@@ -48,7 +48,8 @@ pub(in crate::routes) async fn keys(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, Exit> {
-    let mut filter = TaskSearch::parse(&request.query, services.replica.now())?.filter;
+    let (now, offset) = (services.replica.now(), services.replica.time_offset());
+    let mut filter = TaskSearch::parse(&request.query, now, offset)?.filter;
     filter.queue = Some(queue.as_str().into());
     let (mut counts, limit) = (KeyCounts::new(filter), Page::parse(&request)?.limit);
     let freshness = prepare_read(&services, &request).await?;
@@ -69,7 +70,7 @@ pub(in crate::routes) async fn keys(
         (key.key, key.paused, key.counts) =
             (view.key, view.paused, translate::counts(&view.counts));
         key.oldest_task = view.oldest.map(|(id, _)| id);
-        key.oldest_enqueued_at = view.oldest.map(|(_, at)| services.replica.time_offset().real(at));
+        key.oldest_enqueued_at = view.oldest.map(|(_, at)| offset.real(at));
         key.limits = if sees_limits { view.limits } else { Vec::new() };
         list.keys.push(key);
     }

@@ -39,6 +39,7 @@ impl ApplyContext<'_> {
             full: new.waits_for_room,
             denied: new.denied,
             skipped: new.change.from.and_then(|it| it.skipped),
+            examples: Vec::new(),
         };
         let mut moves = self.machine.queues.paced_moves.take(number);
         if let Some(previous) = moves.first_mut() {

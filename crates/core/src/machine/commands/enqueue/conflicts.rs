@@ -155,6 +155,9 @@ impl ApplyContext<'_> {
         let latest = max_delay_ms.map_or(u64::MAX, |max| first.saturating_add(max));
         let due = new.due(self.machine.now()).as_millis();
         Some(ChangeTask {
+            max_attempts: None,
+            retry: None,
+            time_limit_ms: None,
             task: id.get(),
             payload: Some(new.payload),
             payload_is_bytes: new.payload_is_bytes,
