@@ -155,7 +155,7 @@ pub(crate) enum ClientCommand {
     Work(Work),
     Push(Push),
     Relay(Relay),
-    Tasks(Tasks),
+    Tasks(Box<Tasks>),
     Events(Events),
     Failures(Failures),
     Types(Types),

@@ -263,7 +263,7 @@ pub(crate) fn replies() -> impl Iterator<Item = (&'static str, StoredReply)> {
         ("reply-settled", Reply::Settled(Settled { items: settled() })),
         ("reply-queue-deleted", Reply::QueueDeleted(QueueDeleted {})),
         ("reply-task-changed", Reply::TaskChanged(Box::new(changed))),
-        ("reply-tasks-changed", Reply::TasksChanged(swept)),
+        ("reply-tasks-changed", Reply::TasksChanged(swept.into())),
         ("reply-transacted", Reply::Transacted(transacted())),
     ];
     all.into_iter()

@@ -4,7 +4,6 @@ use ferry_core::command::{Plan, PlannedTask, RetryFrom, SkipReason};
 use ferry_core::{Machine, TaskView};
 use ferry_types::limits::ENTRY_BYTES_MAX;
 use ferry_types::{LogIndex, TaskId};
-use prost::Message;
 
 use super::read_disk;
 use super::records::locate_step;
@@ -21,11 +20,7 @@ pub(super) async fn add_copies(
     request: &ApiRequest,
     plan: &mut Plan,
 ) -> Result<(), ApiError> {
-    let (index, copies) = select(services, plan, ENTRY_BYTES_MAX as u64, |machine, id| {
-        let (copy, payload_bytes) = machine.copy_of(id)?;
-        let bytes = payload_bytes + copy.encoded_len() as u64;
-        Some((copy, bytes))
-    });
+    let (index, copies) = select(services, plan, ENTRY_BYTES_MAX as u64, Machine::copy_of);
     let ids: Vec<_> = copies.iter().map(|(at, _)| TaskId::new(plan.tasks[*at].task)).collect();
     let payloads = read_disk(services, request, index, move |disk| disk.payloads(&ids)).await?;
     for ((at, mut copy), payload) in copies.into_iter().zip(payloads) {
@@ -67,7 +62,7 @@ pub(super) async fn add_retries(
                 ..RetryFrom::default()
             };
             if locate_step(&all, queue.as_str(), &mut retry).is_ok() {
-                bytes += retry.encoded_len();
+                bytes += step.len() + size_of_val(&retry.children[..]);
                 task.retry = Some(Box::new(retry));
             } else {
                 task.set_skip(SkipReason::NoSuchStep);

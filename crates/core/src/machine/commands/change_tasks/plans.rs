@@ -3,6 +3,7 @@
 
 use ferry_types::TaskId;
 use ferry_types::limits::{COPY_LABEL, IN_DOUBT_LABEL, LABELS_MAX};
+use prost::Message;
 
 use super::{Progress, Targets};
 use crate::Rejection;
@@ -51,8 +52,8 @@ impl Machine {
         (ids, progress.into_reply(plan.next))
     }
 
-    /// Returns the enqueue of a new task that does the same as this one, and the size of the payload
-    /// that it lacks.
+    /// Returns the enqueue of a new task that does the same as this one. It lacks the payload, which
+    /// the returned size includes.
     pub fn copy_of(&self, id: TaskId) -> Option<(Enqueue, u64)> {
         let task = self.known_task(id)?;
         let mut options = TaskOptions {
@@ -79,15 +80,13 @@ impl Machine {
             ..NewTask::default()
         };
         let queue = self.queues.name(task.queue)?.into();
-        Some((
-            Enqueue { queue, tasks: vec![copy], ..Enqueue::default() },
-            task.payload_bytes.into(),
-        ))
+        let enqueue = Enqueue { queue, tasks: vec![copy], ..Enqueue::default() };
+        let bytes = enqueue.encoded_len() as u64 + u64::from(task.payload_bytes);
+        Some((enqueue, bytes))
     }
 }
 
 impl ApplyContext<'_> {
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the others mean that the task has changed")]
     pub(super) fn execute_plan(
         &mut self,
         command: &ChangeTasks,
