@@ -98,6 +98,7 @@ fn check_deletion(mut checked: CheckedMachine) {
 
 /// Lifts all limits, and lets workers run. Returns the number of tasks that do not end.
 fn work_off(mut machine: Machine) -> u64 {
+    let limits = machine.limits(None, usize::MAX);
     let mut indexes = (1 << 20..).map(LogIndex::new);
     let mut apply = |commands: Vec<Command>, wait_ms| {
         let proposals = commands.into_iter().map(|it| proposal(it, None)).collect();
@@ -115,12 +116,8 @@ fn work_off(mut machine: Machine) -> u64 {
             .into(),
         0,
     );
-    apply(
-        ["one", "two", "three"]
-            .map(|it| Command::DeleteLimit(DeleteLimit { limit: it.into() }))
-            .into(),
-        0,
-    );
+    let names = limits.iter().map(|it| it.name.as_str().into());
+    apply(names.map(|limit| Command::DeleteLimit(DeleteLimit { limit })).collect(), 0);
     let register = |zone: &str| {
         put_worker(zone, "", |worker| {
             worker.labels.insert("zone".into(), zone.into());
