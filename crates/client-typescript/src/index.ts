@@ -31,6 +31,7 @@ export type {
   RunOptions,
   Signal,
   SignalOptions,
+  Sums,
   TaskContext,
 } from "./tasks/context.js";
 export type { Hook } from "./tasks/hooks.js";

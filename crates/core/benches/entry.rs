@@ -40,8 +40,7 @@ fn entry(commands: usize) -> Entry {
         create_queue: true,
         if_annotation: None,
     };
-    let proposal =
-        Proposal { command: Some(Command::Enqueue(enqueue)), idempotency: None, audit: None };
+    let proposal = Proposal::from(Command::Enqueue(enqueue));
     Entry {
         at_ms: 1_800_000_000_000,
         limits: TableLimits {

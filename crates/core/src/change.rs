@@ -4,16 +4,15 @@ use bytes::Bytes;
 use ferry_types::{LogIndex, TaskId};
 
 use crate::row::{
-    ApiKeyRow, AuditRow, CountersRow, EndedRow, ErrorKey, EventRow, FailureRow, IdempotencyRow,
-    KeyBucketRow, KeyTurnRow, LeadersRow, LeftoverKey, LeftoverRow, LimitRow, OutputRow, QueueRow,
-    RecordRow, RecordSpan, ReleasedLockRow, ReportRow, ScheduleRow, TaskRow, WaitRow, WorkerRow,
-    WorkflowRow,
+    ApiKeyRow, ArchivedRow, AuditRow, CountersRow, EndedRow, ErrorKey, EventRow, FailureRow,
+    IdempotencyRow, KeyBucketRow, KeyTurnRow, LeadersRow, LeftoverKey, LeftoverRow, LimitRow,
+    OutputRow, QueueRow, RecordRow, RecordSpan, ReleasedLockRow, ReportRow, ScheduleRow,
+    SegmentRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
 };
 
 /// A row to write or delete on disk. The changes of an entry contain each row at most once, in its
 /// final state.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(clippy::large_enum_variant, reason = "most changes are tasks")]
 pub enum Change {
     /// Replaces the counters. There is one such row.
     PutCounters(CountersRow),
@@ -31,10 +30,10 @@ pub enum Change {
     PutPayload(TaskId, Bytes),
     /// Writes the result of a task.
     PutResult(TaskId, Bytes),
-    /// Writes the last report of a task's worker.
+    /// Writes the last report of an attempt.
     PutReport(ReportRow),
-    /// Deletes the report of a task that is deleted as well.
-    DeleteReport(TaskId),
+    /// Deletes a slot of a removed task's reports.
+    DeleteReport(TaskId, u32),
     /// Writes a long error.
     PutError(ErrorKey, String),
     /// Deletes an error with the last task that refers to it.
@@ -113,60 +112,26 @@ pub enum Change {
     PutOutput(TaskId, u32, OutputRow),
     /// Deletes slots of a task's output, which may be empty.
     DeleteOutput(TaskId, Range<u32>),
+    /// Moves a task to the archive, and adds it to the index.
+    PutArchived(ArchivedRow),
+    /// Deletes an archived task with its part of the index. Its contents have changes of their own.
+    DeleteArchived(ArchivedRow),
+    /// Writes a segment of the archive.
+    PutSegment(SegmentRow),
+    /// Deletes a segment by number, after its last task.
+    DeleteSegment(u64),
 }
 
 impl Change {
     /// Returns the id of a written or deleted task, with its row if it was written.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "no other row is a task")]
     pub fn task(&self) -> Option<(TaskId, Option<&TaskRow>)> {
         match self {
-            Self::PutTask(row) => Some((TaskId::new(row.id), Some(row))),
+            Self::PutTask(row) | Self::PutArchived(ArchivedRow { task: row, .. }) => {
+                Some((TaskId::new(row.id), Some(row)))
+            }
             Self::DeleteTask(id) | Self::DeleteTaskButPayload(id) => Some((*id, None)),
-            Self::PutCounters(_)
-            | Self::PutQueue(_)
-            | Self::DeleteQueue(_)
-            | Self::PutPayload(..)
-            | Self::PutResult(..)
-            | Self::PutReport(_)
-            | Self::DeleteReport(_)
-            | Self::PutError(..)
-            | Self::DeleteError(_)
-            | Self::PutHistory(..)
-            | Self::DeleteHistory(..)
-            | Self::PutIdempotency(_)
-            | Self::DeleteIdempotency(_)
-            | Self::PutEnded(_)
-            | Self::DeleteEnded(_)
-            | Self::PutEvents(_)
-            | Self::DeleteEvents(_)
-            | Self::PutLeaders(_)
-            | Self::PutLimit(_)
-            | Self::DeleteLimit(_)
-            | Self::PutKeyTurn(_)
-            | Self::DeleteKeyTurn(..)
-            | Self::PutKeyBucket(_)
-            | Self::DeleteKeyBucket(..)
-            | Self::PutReleasedLock(_)
-            | Self::DeleteReleasedLock(_)
-            | Self::PutWorker(_)
-            | Self::DeleteWorker(_)
-            | Self::PutWorkflow(_)
-            | Self::DeleteWorkflow(_)
-            | Self::PutWait(_)
-            | Self::DeleteWait(..)
-            | Self::PutSchedule(_)
-            | Self::DeleteSchedule(_)
-            | Self::PutApiKey(_)
-            | Self::DeleteApiKey(_)
-            | Self::PutAudit(_)
-            | Self::DeleteAudit(_)
-            | Self::PutRecords(_)
-            | Self::DeleteRecords(..)
-            | Self::PutLeftover(_)
-            | Self::DeleteLeftover(_)
-            | Self::PutOutput(..)
-            | Self::DeleteOutput(..)
-            | Self::PutFailure(_)
-            | Self::DeleteFailure(..) => None,
+            _ => None,
         }
     }
 }

@@ -5,6 +5,7 @@
 //! A new command or field must be declared as a [`Feature`](crate::Feature).
 
 mod api_key;
+mod archive;
 mod assign;
 mod audit;
 mod borrowing;
@@ -29,6 +30,7 @@ use bytes::Bytes;
 use ferry_types::limits::TABLE_BYTES_MAX;
 
 pub use api_key::{ApiKeySettings, DeleteApiKey, PutApiKey, SigningKey};
+pub use archive::{DropArchived, Lookup};
 pub use assign::{Assign, AssignPolicy, Assignment, BestFit, LeastLoaded};
 pub use audit::{Audit, RecordBackup, RecordChange};
 pub use borrowing::{Load, Pipeline, RecordBorrowing, Stage};
@@ -135,6 +137,10 @@ pub struct TableLimits {
     /// Maximum size of the large rows in a table, or 0 for the default. From format level 2.
     #[prost(uint64, tag = "4")]
     pub table_bytes_max: u64,
+    /// Tasks with a longer retention are archived when they end. If it is not set, as below format
+    /// level 5, a full table evicts its tasks instead of archiving them.
+    #[prost(uint64, optional, tag = "5")]
+    pub memory_retention_ms: Option<u64>,
 }
 
 impl TableLimits {
@@ -149,7 +155,7 @@ pub struct Proposal {
     /// Always set: [`Entry::read`] rejects proposals whose command is missing or unknown.
     #[prost(
         oneof = "Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 33, 34, 35, 36, 37, 38, 39, 40, 41"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 33, 34, 35, 36, 37, 38, 39, 40, 41, 43"
     )]
     pub command: Option<Command>,
     /// Key under which the reply is cached. Without a key, the reply is not cached.
@@ -158,6 +164,15 @@ pub struct Proposal {
     /// Set for changes that the audit log must contain.
     #[prost(message, optional, boxed, tag = "31")]
     pub audit: Option<Box<Audit>>,
+    /// Set if the command names tasks that may be archived.
+    #[prost(message, optional, boxed, tag = "42")]
+    pub lookup: Option<Box<Lookup>>,
+}
+
+impl From<Command> for Proposal {
+    fn from(command: Command) -> Self {
+        Self { command: Some(command), ..Self::default() }
+    }
 }
 
 /// An idempotency key, and the request that it belongs to.
@@ -302,4 +317,7 @@ pub enum Command {
     /// Releases a task with a new payload, and drops its records.
     #[prost(message, boxed, tag = "41")]
     StartOver(Box<StartOver>),
+    /// Removes archived tasks whose retention has ended.
+    #[prost(message, boxed, tag = "43")]
+    DropArchived(Box<DropArchived>),
 }

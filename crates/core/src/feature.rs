@@ -127,6 +127,12 @@ pub enum Feature {
     PausedKeys,
     /// Bulk operations set options, retry from a step and copy tasks, and name each reason for a skip.
     Repairs,
+    /// Finished tasks move to the archive.
+    Archive,
+    /// A task keeps the report of each attempt.
+    AttemptReports,
+    /// The children of a request can count as one, which reports their sums.
+    Sums,
 }
 
 impl Feature {
@@ -182,7 +188,10 @@ impl Feature {
             | Self::Prefetch
             | Self::FailureSums
             | Self::PausedKeys
-            | Self::Repairs => 5,
+            | Self::Repairs
+            | Self::Archive
+            | Self::AttemptReports
+            | Self::Sums => 5,
         }
     }
 }
@@ -213,6 +222,13 @@ impl Command {
             Self::Settle(Settle { items }) | Self::Dequeue(Dequeue { settle: items, .. }) => {
                 items.iter().find_map(of_item)
             }
+            Self::StartChildren(start) if start.record.summed > 0 => Some(Feature::Sums),
+            Self::Import(all)
+                if all.tasks.iter().flat_map(|it| &it.records).any(|it| it.summed > 0) =>
+            {
+                Some(Feature::Sums)
+            }
+            Self::DropArchived(_) => Some(Feature::Archive),
             Self::PauseQueue(pause) if pause.key.is_some() => Some(Feature::PausedKeys),
             Self::ChangeTask(change) if change.has_options() => Some(Feature::Repairs),
             Self::ChangeTasks(change) if change.set.is_some() || change.plan.is_some() => {
@@ -274,6 +290,7 @@ impl fmt::Display for Feature {
             Self::JobKeys => out.write_str("importing tasks with their job keys"),
             Self::Compensation => out.write_str("a retry that keeps or discards records"),
             Self::Precedence => out.write_str("a task type with handlers or another queue"),
+            Self::Sums => out.write_str("a call without results"),
             Self::PausedKeys => out.write_str("pausing a key"),
             Self::Repairs => out.write_str("this change of tasks"),
             behaviour => write!(out, "{behaviour:?}"),

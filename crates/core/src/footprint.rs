@@ -75,7 +75,7 @@ impl TaskRow {
     }
 
     /// Leaves out the labels, locks, dependencies and requirements.
-    pub(crate) fn clear_lists(&mut self) {
+    pub fn clear_lists(&mut self) {
         clear_lists(&mut self.options, &mut self.requirements);
     }
 

@@ -83,7 +83,7 @@ mod tests {
 
     fn entry() -> Entry {
         let command = Command::DeleteQueue(DeleteQueue { queue: "mail".into(), force: true });
-        let proposal = Proposal { command: Some(command), idempotency: None, audit: None };
+        let proposal = Proposal::from(command);
         Entry { at_ms: 1, proposals: vec![proposal], level: HIGHEST, ..Entry::default() }
     }
 
@@ -128,7 +128,8 @@ mod tests {
 
     #[test]
     fn proposals_without_a_command_are_rejected() {
-        let proposals = vec![Proposal { command: None, idempotency: None, audit: None }];
+        let proposals =
+            vec![Proposal { command: None, idempotency: None, audit: None, lookup: None }];
         let encoded = Entry { proposals, ..entry() }.encode_to_vec();
         assert_eq!(Entry::read(encoded.into(), HIGHEST), Err(UnreadableEntry::UnknownContent));
     }

@@ -38,6 +38,7 @@
 //! - **I15** A chunk of output keeps its number and its content until it is dropped, and a repeated
 //!   report adds none.
 //! - **I16** A failure task is blocked while a descendant of its cause can still run (G13).
+//! - **I17** A command has the same result whether a task that it names is in memory or archived.
 //!
 //! Payloads, results, reports, records, output and long errors pass through to the disk. The leader
 //! handles waiting requests and timers outside this crate, by reacting to [`Effect`]s.
@@ -68,6 +69,7 @@ pub use event::EventName;
 pub use feature::Feature;
 pub use format_level::{FORMAT_LEVELS, UnreadableEntry};
 pub use lease_end::{CountsAs, LeaseEnd, LeaseRule, NextState};
+pub use machine::archive::ArchiveSearch;
 pub use machine::dead_letter::Death;
 pub use machine::memory::{RoomLine, Usage};
 pub use machine::query::failures::{FailureCounts, FailureView};

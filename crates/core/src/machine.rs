@@ -1,11 +1,12 @@
 //! State of all queues and tasks, and the code that changes it.
 //!
 //! The modules build on each other in this order: `task`, `collections`, `workers`, `queue`,
-//! `stats`, `tables`, this file, `dead_letter`, `failure_groups`, `leases`, `handled`, `stages`, `select`, `search`, `apply`, `commands`, and last
+//! `stats`, `tables`, this file, `archive`, `dead_letter`, `failure_groups`, `leases`, `handled`, `stages`, `select`, `search`, `apply`, `commands`, and last
 //! `invariants`, `queues_of`, `explain`, `memory`, `query` and `restore`. Each may use only the ones before
 //! it. [`Machine::apply`] is in `commands`.
 
 mod apply;
+pub(crate) mod archive;
 mod collections;
 mod commands;
 pub(crate) mod dead_letter;
@@ -36,7 +37,7 @@ use crate::view::QueueTotals;
 use crate::{Change, Effect, Feature, Rejection, Reply};
 use queue::Queues;
 use stats::{QueueStats, TypeStats};
-use tables::{ApiKeys, AuditLog, Failures, IdempotencyCache, Leaders, Schedules, Tasks};
+use tables::{ApiKeys, AuditLog, Failures, IdempotencyCache, Leaders, Schedules, Segments, Tasks};
 use task::{Size, Task};
 
 /// The results of applying an entry.
@@ -69,6 +70,7 @@ pub struct Machine {
     counters: CountersRow,
     queues: Queues,
     tasks: Tasks,
+    segments: Segments,
     idempotency: IdempotencyCache,
     /// Finished or removed tasks that other tasks still wait for. The value is false only if the
     /// task succeeded.
@@ -112,6 +114,7 @@ impl Default for Machine {
             counters,
             queues: Queues::default(),
             tasks: Tasks::default(),
+            segments: Segments::default(),
             idempotency: IdempotencyCache::default(),
             ended: BTreeMap::new(),
             leftovers: BTreeMap::new(),
@@ -138,6 +141,7 @@ impl PartialEq for Machine {
             counters,
             queues,
             tasks,
+            segments,
             idempotency,
             ended,
             leftovers,
@@ -157,6 +161,7 @@ impl PartialEq for Machine {
         *counters == other.counters
             && *queues == other.queues
             && *tasks == other.tasks
+            && *segments == other.segments
             && *idempotency == other.idempotency
             && *ended == other.ended
             && *leftovers == other.leftovers

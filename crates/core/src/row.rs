@@ -1,6 +1,7 @@
 //! Rows that store the state on disk. Tags never change their meaning.
 
 mod api_key;
+mod archive;
 mod event;
 mod output;
 mod past;
@@ -13,21 +14,22 @@ mod workflow;
 
 use bytes::Bytes;
 
-use crate::command::{FailedTask, Load, Report, Requirements, TaskOptions, WorkerSettings};
+use crate::command::{FailedTask, Load, Requirements, TaskOptions, WorkerSettings};
 use crate::event::EventName;
 use crate::reply::Reply;
 use crate::state::StateName;
 
 pub use api_key::{ApiKeyRow, AuditRow};
+pub use archive::{ArchivedRow, SegmentRow};
 pub use event::{
     EventQueue, EventRow, FailureRow, HistoryEvent, HistoryRow, LeaderRow, LeadersRow, TaskEvent,
 };
 pub use output::{Output, OutputRow};
-pub use past::{Moved, PastLeases, ReplacedError, StoredDeath};
+pub use past::{Moved, PastLeases, ReplacedError, ReportRow, Reports, StoredDeath};
 pub use queue::{
     KeyBucketRow, KeyTurnRow, LimitRow, OldKeyRules, PacedMove, QueueRow, ReleasedLockRow, Retiming,
 };
-pub use record::{Durable, LeftoverKey, LeftoverRow, Life, RecordRow, RecordSpan};
+pub use record::{Durable, LeftoverKey, LeftoverRow, Life, RecordRow, RecordSpan, Sums};
 pub use schedule::{Run, ScheduleRow, Skip, SkipReason};
 pub(crate) use spilled::HISTORY_SLOTS;
 pub use spilled::{ErrorKey, SpilledError, history_slots};
@@ -295,23 +297,6 @@ impl TaskRow {
     pub fn payload_owner(&self) -> Option<u64> {
         self.failed.as_ref().filter(|failed| failed.shares_payload).map(|failed| failed.task)
     }
-}
-
-/// The last report of a task's worker. Deleted with the task.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct ReportRow {
-    /// Id of the task.
-    #[prost(uint64, tag = "1")]
-    pub task: u64,
-    /// Number of the attempt that sent the report.
-    #[prost(uint32, tag = "2")]
-    pub attempt: u32,
-    /// Replicated time of the report.
-    #[prost(uint64, tag = "3")]
-    pub at_ms: u64,
-    /// Progress and log.
-    #[prost(message, required, tag = "4")]
-    pub report: Report,
 }
 
 /// A registered worker.

@@ -72,6 +72,11 @@ impl StateName {
 }
 
 impl StateName {
+    /// Returns true if tasks in this state can move to the archive.
+    pub const fn is_archived(self) -> bool {
+        matches!(self, Self::Succeeded | Self::Cancelled | Self::Expired)
+    }
+
     /// Returns true if the task neither waits nor runs. A dead task can still be retried.
     pub const fn is_finished(self) -> bool {
         match self {

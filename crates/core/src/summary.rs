@@ -71,6 +71,7 @@ impl Command {
             Self::RetryFrom(it) => format!("retry t{} from a step", it.task),
             Self::StartOver(it) => format!("start t{} over", it.task),
             Self::StartChildren(it) => format!("start children of t{}", it.task),
+            Self::DropArchived(_) => "remove archived tasks".into(),
             Self::RecordBackup(_) => "record a backup".into(),
             Self::RecordBorrowing(_) => "record borrowed memory".into(),
         }

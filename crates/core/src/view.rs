@@ -30,10 +30,43 @@ pub enum Direction {
 
 impl Direction {
     /// Returns true if a task is listed after another one.
-    pub(crate) fn is_after(self, id: TaskId, other: TaskId) -> bool {
+    pub fn is_after(self, id: TaskId, other: TaskId) -> bool {
         match self {
             Self::Ascending => id > other,
             Self::Descending => id < other,
+        }
+    }
+
+    /// Returns the first `max` items of two parts of a list. Each part has the last task that its search
+    /// has visited, if there may be more. So does the result.
+    pub fn merge<T>(
+        self,
+        [(mut items, next), (others, other_next)]: [(Vec<T>, Option<TaskId>); 2],
+        max: usize,
+        id: impl Fn(&T) -> TaskId,
+    ) -> (Vec<T>, Option<TaskId>) {
+        let next = self.first([next, other_next]);
+        items.extend(others);
+        items.retain(|item| next.is_none_or(|last| !self.is_after(id(item), last)));
+        items.sort_by_key(|item| self.position(id(item)));
+        // A task can move to the archive between the searches.
+        items.dedup_by_key(|item| id(item));
+        let is_cut = items.len() > max;
+        items.truncate(max);
+        let last = items.last().filter(|_| is_cut).map(id);
+        (items, last.or(next))
+    }
+
+    /// Returns the task that is listed first.
+    pub fn first(self, ids: [Option<TaskId>; 2]) -> Option<TaskId> {
+        ids.into_iter().flatten().min_by_key(|id| self.position(*id))
+    }
+
+    /// Returns a number that rises along the list.
+    pub const fn position(self, id: TaskId) -> u64 {
+        match self {
+            Self::Ascending => id.get(),
+            Self::Descending => !id.get(),
         }
     }
 }
@@ -64,6 +97,8 @@ pub struct QueueView {
     pub settings: QueueSettings,
     pub paused: bool,
     pub counts: StateCounts,
+    /// Set if a full disk has removed tasks that have finished before this real time.
+    pub complete_since: Option<Timestamp>,
     /// Size of the unfinished tasks. The bound `max_bytes` applies to it.
     pub bytes: u64,
     /// Enqueue time of the oldest ready task.

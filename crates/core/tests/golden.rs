@@ -340,7 +340,7 @@ fn check_bounds(golden: &mut Golden) {
     golden.check(("entry-resumes-deadlines", Entry { resumes_deadlines: true, ..entry }));
 
     let refused = |rejection| Refused { rejection: Some(rejection) };
-    golden.check(("rejection-deferred", refused(Rejection::Deferred(Deferred {}))));
+    golden.check(("rejection-deferred", refused(Rejection::Deferred(Deferred::default()))));
     let full = TableFull { table: "workers".into(), limit: 502 };
     golden.check(("rejection-table-full", refused(Rejection::TableFull(full))));
 

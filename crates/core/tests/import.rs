@@ -34,6 +34,7 @@ impl Test {
             finished_tasks_max: self.finished_tasks_max,
             events_max: 50,
             table_bytes_max: 0,
+            memory_retention_ms: None,
         };
         let (at_ms, level) = (self.now_ms, *FORMAT_LEVELS.end());
         let proposals = vec![proposal(command, None)];

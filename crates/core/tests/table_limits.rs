@@ -33,12 +33,13 @@ fn put(number: usize) -> Command {
 }
 
 fn apply(machine: &mut Machine, commands: Vec<Command>) -> Vec<Result<Reply, Rejection>> {
-    let proposal = |command| Proposal { command: Some(command), idempotency: None, audit: None };
+    let proposal = |command| Proposal::from(command);
     let limits = TableLimits {
         idempotency_keys_max: 1,
         finished_tasks_max: 1,
         events_max: 1,
         table_bytes_max: 0,
+        memory_retention_ms: None,
     };
     let proposals = commands.into_iter().map(proposal).collect();
     let applied = machine.apply(
@@ -60,12 +61,14 @@ fn evicted_replies_are_counted() {
             ..Idempotency::default()
         }),
         audit: None,
+        lookup: None,
     };
     let limits = TableLimits {
         idempotency_keys_max: 2,
         finished_tasks_max: 1,
         events_max: 1,
         table_bytes_max: 0,
+        memory_retention_ms: None,
     };
     let proposals = ["a", "b", "c", "b"].map(put).to_vec();
     machine.apply(
@@ -237,6 +240,7 @@ fn an_api_key_cannot_remove_the_changes_of_others_from_the_audit_log() {
             command: Some(Command::RecordChange(RecordChange {})),
             idempotency: None,
             audit: Some(Box::new(audit)),
+            lookup: None,
         };
         let entry = Entry { proposals: vec![record; count], ..Entry::default() };
         for change in machine.apply(LogIndex::new(1), entry).changes {

@@ -25,12 +25,12 @@ impl Replica {
         self.inner.fail_stop.check_read(self.inner.state.result(task))
     }
 
-    /// Returns the last report of a task's worker, if there is one. Reads from disk and may block.
+    /// Returns the report in a slot of a task, if there is one. Reads from disk and may block.
     ///
     /// # Errors
     /// The disk cannot be read.
-    pub fn report(&self, task: TaskId) -> Result<Option<ReportRow>, StoreError> {
-        self.inner.fail_stop.check_read(self.inner.state.report(task))
+    pub fn report(&self, task: TaskId, slot: Option<u32>) -> Result<Option<ReportRow>, StoreError> {
+        self.inner.fail_stop.check_read(self.inner.state.report(task, slot))
     }
 
     /// Returns the first `count` records of a task, unless it was removed. Reads from disk and may block.

@@ -13,6 +13,7 @@
 //! appear in the public interface.
 
 mod apply;
+mod archive;
 mod background;
 #[cfg(test)]
 mod cluster_tests;

@@ -117,8 +117,15 @@ impl Replica {
     ) -> Result<Answer, ProposeError> {
         self.fit_to_level(&mut proposal).await;
         self.may_propose(proposal.command.as_ref().and_then(Command::feature)).await?;
+        // These often name archived tasks. Any other command is first proposed without them.
+        if matches!(proposal.command, Some(Command::Import(_) | Command::ChangeTasks(_))) {
+            Box::pin(self.look_up(&mut proposal, tokio::time::Instant::now() + timeout)).await?;
+        }
         let mut result = Err(ProposeError::Stopped);
-        self.inner.proposer.propose([Ok(proposal)].into_iter(), timeout, |it| result = it).await;
+        self.inner
+            .proposer
+            .propose(self, [Ok(proposal)].into_iter(), timeout, |it| result = it)
+            .await;
         result
     }
 
@@ -145,7 +152,7 @@ impl Replica {
             let refusal = checks.iter().find(|(checked, _)| *checked == feature(&proposal));
             refusal.map_or(Ok(()), |(_, refusal)| refusal.clone()).map(|()| proposal)
         };
-        self.inner.proposer.propose(proposals.into_iter().map(check), timeout, take).await;
+        self.inner.proposer.propose(self, proposals.into_iter().map(check), timeout, take).await;
     }
 
     /// Returns the proposals that wait for their results.

@@ -140,16 +140,24 @@ impl Budget {
         self.disk_below(if self.results_use_reserve { 3 } else { 1 }, Cost::default())
     }
 
+    /// Returns true if a disk has less than twice its minimum, so that the archive must make room.
+    pub(crate) fn has_full_disk(&self) -> bool {
+        self.counted_disks().any(|(_, disk)| disk.free_bytes / 2 < disk.free_min_bytes)
+    }
+
     /// Returns a node that would keep less than these quarters of its reserve.
     fn disk_below(&self, quarters: u64, cost: Cost) -> Option<Refusal> {
+        self.counted_disks()
+            .map(|it| self.after(it, cost))
+            .find(|(_, level)| level.free_bytes < level.reserve_bytes() / 4 * quarters)
+    }
+
+    fn counted_disks(&self) -> impl Iterator<Item = Refusal> {
         // Only foreign files take that much. Like any failed minority, such nodes stop no work (G9).
         let has_failed = |(_, it): &Refusal| it.is_exhausted();
         let has_majority =
             2 * (self.nodes.len() - self.disks().filter(has_failed).count()) > self.voters;
-        let counted = self.disks().filter(|it| !(has_majority && has_failed(it)));
-        counted
-            .map(|it| self.after(it, cost))
-            .find(|(_, level)| level.free_bytes < level.reserve_bytes() / 4 * quarters)
+        self.disks().filter(move |it| !(has_majority && has_failed(it)))
     }
 
     fn disks(&self) -> impl Iterator<Item = Refusal> {

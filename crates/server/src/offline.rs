@@ -4,10 +4,10 @@ use std::path::Path;
 
 use ferry_api::{
     InvalidField, NewWorkflow, QueueDocument, RecordDocument, StateCounts, TaskDocument,
-    TaskFilter, WorkflowStatus,
+    TaskFilter, TaskState, WorkflowStatus,
 };
 use ferry_core::row::{Durable, TimeOffset};
-use ferry_core::{Direction, StateName, TaskView};
+use ferry_core::{Direction, Machine, StateName, TaskView};
 use ferry_replica::Bootstrap;
 pub use ferry_replica::rejected_entry;
 use ferry_store::OpenedState;
@@ -78,17 +78,19 @@ pub struct StoredCluster {
 }
 
 impl StoredCluster {
-    /// Opens a source. See [`Source::open`].
+    /// Opens a source for queries about tasks in a state, or in all. See [`Source::open`].
     ///
     /// # Errors
     /// The source is cut, damaged or newer, or `scratch` cannot be written.
     pub fn open(
         source: Source<'_>,
         scratch: &Path,
+        state: Option<TaskState>,
         is_wanted: impl Fn(&str) -> bool,
     ) -> Result<Self, OfflineError> {
         let time = source.about().time;
-        let opened = source.open(scratch, is_wanted)?;
+        let with_archive = state.is_none_or(|state| translate::state_name(state).is_archived());
+        let opened = source.open(scratch, with_archive, is_wanted)?;
         let now = opened.machine.time_offset().replicated(time).max(opened.machine.now());
         Ok(Self { opened, now })
     }
@@ -127,9 +129,20 @@ impl StoredCluster {
     ) -> Result<(Vec<TaskDocument>, Option<TaskId>), OfflineError> {
         let filter =
             translate::task_filter(filter.clone(), self.now, self.opened.machine.time_offset());
-        let found =
-            self.opened.machine.tasks(&filter, Direction::Ascending, after, PAGE_DEFAULT, |_| true);
-        let (mut views, mut next) = found.unwrap_or_default();
+        let OpenedState { machine, state, .. } = &self.opened;
+        let direction = Direction::Ascending;
+        let find = |it: &Machine| {
+            it.tasks(&filter, direction, after, PAGE_DEFAULT, |_| true).unwrap_or_default()
+        };
+        let mut found = find(machine);
+        if let Some(search) = machine.archive_search(&filter, direction, [after, found.1], |_| true)
+        {
+            let (rows, last) = state.search_archive(&search, PAGE_DEFAULT)?;
+            let (views, next) = find(&machine.recall(machine.excerpt(None), rows));
+            let archived = (views, direction.first([last, next]));
+            found = direction.merge([found, archived], PAGE_DEFAULT, |view| view.id);
+        }
+        let (mut views, mut next) = found;
         let count = translate::fitting_tasks(&views);
         if count < views.len() {
             views.truncate(count);
@@ -149,7 +162,10 @@ impl StoredCluster {
     /// The copy of the source cannot be read.
     pub fn records(&self, id: TaskId) -> Result<Option<Vec<RecordDocument>>, OfflineError> {
         let OpenedState { machine, state, .. } = &self.opened;
-        let Some(span) = machine.record_span(id) else { return Ok(None) };
+        let mut span = machine.record_span(id);
+        state
+            .read_archived(&[id.get()], |row, _| span.replace(row.task.record_span()).is_none())?;
+        let Some(span) = span else { return Ok(None) };
         let document = |record| translate::record_document(record, machine.time_offset());
         Ok(state.records(id, span)?.map(|all| all.into_iter().map(document).collect()))
     }
@@ -157,7 +173,8 @@ impl StoredCluster {
     fn document(&self, view: TaskView) -> Result<TaskDocument, OfflineError> {
         let (state, offset) = (&self.opened.state, self.opened.machine.time_offset());
         let payload = state.payloads(&[view.id])?.pop().flatten();
-        let (result, report) = (state.result(view.id)?, state.report(view.id)?);
+        let (result, report) =
+            (state.result(view.id)?, state.report(view.id, view.reports.last_slot())?);
         let report = report.map(|row| translate::report_document(row, offset));
         Ok(TaskDocument { report, ..translate::task_document(view, payload, result, offset) })
     }

@@ -139,9 +139,17 @@ pub const FORWARDED_RETENTION: Duration = Duration::from_secs(300);
 /// Maximum number of answers stored for clients' idempotency keys. A separate limit of the same
 /// size applies to the keys of forwarding nodes. The API key with the most answers loses its oldest.
 pub const IDEMPOTENCY_KEYS_MAX: u64 = 1_250_000;
-/// Maximum number of succeeded, cancelled and expired tasks that are kept. The queue with the most
-/// loses its oldest.
+/// Maximum number of succeeded, cancelled and expired tasks in memory. The queue with the most
+/// moves its oldest to the archive.
 pub const FINISHED_TASKS_MAX: u64 = 1_000_000;
+/// Finished tasks with a longer retention move to the archive at once.
+pub const MEMORY_RETENTION: Duration = Duration::from_secs(3_600);
+/// Maximum number of archived tasks that are removed together.
+pub const SEGMENT_TASKS_MAX: u64 = 32_768;
+/// Maximum number of archived tasks that one request can name.
+pub const LOOKED_UP_TASKS_MAX: usize = 40_000;
+/// Number of attempts of a task whose reports are kept.
+pub const REPORTS_MAX: u32 = 10;
 /// Maximum total size of the large rows in each of these tables: stored answers, finished tasks,
 /// workers and schedules.
 pub const TABLE_BYTES_MAX: u64 = 128 << 20;

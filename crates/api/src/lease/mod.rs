@@ -1,6 +1,7 @@
 //! Leases: getting them ([`DequeueRequest`]) and settling them, one at a time or in a list
 //! ([`SettleRequest`]). Ack, nack, extend and release are the four ways to settle a lease.
 
+mod children;
 mod dequeue;
 mod item;
 mod records;
@@ -18,6 +19,7 @@ use serde_with::skip_serializing_none;
 use crate::json::{OptionalRfc3339, Rfc3339};
 use crate::{Code, InvalidField, TaskState};
 
+pub use children::*;
 pub use dequeue::*;
 pub use records::*;
 pub use report::*;

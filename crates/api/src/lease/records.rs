@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use ferry_types::limits::{
     DELAY_MAX, NOTES_MAX, PAYLOAD_BYTES_MAX, RECORD_DIGEST_BYTES_MAX, RECORD_NAME_BYTES_MAX,
-    RECORD_SCOPE_PREFIX, RECORDS_MAX, TASKS_PER_REQUEST_MAX, UNIQUE_KEY_BYTES_MAX,
+    RECORD_SCOPE_PREFIX, RECORDS_MAX, UNIQUE_KEY_BYTES_MAX,
 };
-use ferry_types::{QueueName, TaskId, Timestamp};
+use ferry_types::{TaskId, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -15,7 +15,7 @@ use serde_with::skip_serializing_none;
 use crate::json::{self, Rfc3339};
 use crate::problem::invalid_field::millis;
 use crate::task::check_optional;
-use crate::{InvalidField, NewTask, OnConflict, TaskState};
+use crate::{InvalidField, TaskState};
 
 /// The meaning of a record. Workers append the kinds up to `restart`.
 #[derive(
@@ -120,6 +120,8 @@ pub struct RecordDocument {
     pub task: Option<TaskId>,
     /// The number of children that have started. Their numbers and ids are consecutive.
     pub count: Option<u32>,
+    /// The number of tasks that count as this one child, if they were started with `summed`.
+    pub summed: Option<u32>,
     /// The state in which the child has ended; left out if it was deleted.
     pub state: Option<TaskState>,
     /// One line of the error of a dead child.
@@ -219,28 +221,6 @@ pub struct SignalRequest {
     /// The unique key of the task. Only the route of a queue takes it, and needs it.
     #[schemars(length(min = 1, max = UNIQUE_KEY_BYTES_MAX))]
     pub unique: Option<String>,
-}
-
-/// The body of `POST /v1/leases/{lease}/children`.
-#[skip_serializing_none]
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct ChildrenRequest {
-    /// The name of the step.
-    #[schemars(length(min = 1, max = RECORD_NAME_BYTES_MAX))]
-    pub name: String,
-    /// The number of earlier steps with this name.
-    #[serde(default, deserialize_with = "json::or_default", skip_serializing_if = "json::is_zero")]
-    pub occurrence: u32,
-    /// The value of the record: any JSON value of up to 1 MiB.
-    #[serde(default, deserialize_with = "json::present")]
-    pub value: Option<Box<RawValue>>,
-    /// The queue of the children.
-    pub queue: QueueName,
-    /// The children. They can have no dependencies, and their unique keys only `reject`.
-    #[schemars(length(min = 1, max = TASKS_PER_REQUEST_MAX))]
-    pub tasks: Vec<NewTask>,
 }
 
 impl NewRecord {
@@ -361,32 +341,7 @@ impl SignalRequest {
     }
 }
 
-impl ChildrenRequest {
-    /// Describes the children of the first step with this name.
-    pub fn new(name: impl Into<String>, queue: QueueName, tasks: Vec<NewTask>) -> Self {
-        Self { name: name.into(), occurrence: 0, value: None, queue, tasks }
-    }
-
-    /// Checks everything that does not apply to any batch of tasks.
-    ///
-    /// # Errors
-    /// The first invalid field.
-    pub fn check(&self) -> Result<(), InvalidField> {
-        for (index, task) in self.tasks.iter().enumerate() {
-            let invalid =
-                |field, rule| Err(InvalidField::new(format!("tasks[{index}].{field}"), rule));
-            if !task.depends_on.is_empty() {
-                return invalid("depends_on", "cannot be set for a child");
-            }
-            if task.unique.as_ref().is_some_and(|it| it.on_conflict != OnConflict::Reject) {
-                return invalid("unique.on_conflict", "must be `reject` for a child");
-            }
-        }
-        check_content(&self.name, self.value.as_deref())
-    }
-}
-
-fn check_content(name: &str, value: Option<&RawValue>) -> Result<(), InvalidField> {
+pub(super) fn check_content(name: &str, value: Option<&RawValue>) -> Result<(), InvalidField> {
     InvalidField::check_text("name", name, RECORD_NAME_BYTES_MAX)?;
     if name.contains(char::is_control) {
         return Err(InvalidField::new("name", "must not contain control characters"));

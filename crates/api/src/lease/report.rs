@@ -127,6 +127,17 @@ pub struct ReportDocument {
     pub log: Vec<String>,
 }
 
+/// Keeps histories comparable. The progress is compared as text.
+impl PartialEq for ReportDocument {
+    fn eq(&self, other: &Self) -> bool {
+        (self.attempt, self.at, &self.log) == (other.attempt, other.at, &other.log)
+            && self.progress.as_deref().map(RawValue::get)
+                == other.progress.as_deref().map(RawValue::get)
+    }
+}
+
+impl Eq for ReportDocument {}
+
 impl Report {
     /// Checks the sizes of the progress and the chunks, and removes the oldest lines of a long log.
     ///

@@ -10,15 +10,16 @@ mod types;
 
 use std::collections::BTreeMap;
 
-use ferry_types::QueueName;
 use ferry_types::limits::{
     ANNOTATIONS_BYTES_MAX, ANNOTATIONS_MAX, ATTEMPTS_MAX, CONCURRENCY_MAX, DECLARED_BYTES_MAX,
     DELAY_MAX, LEASE_MAX,
 };
+use ferry_types::{QueueName, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_with::skip_serializing_none;
 
+use crate::json::OptionalRfc3339;
 use crate::problem::invalid_field::millis;
 use crate::{InvalidField, RetryPolicy, WaitsFor, json};
 
@@ -230,6 +231,10 @@ pub struct QueueDocument {
     pub paused_keys: Vec<String>,
     /// The number of tasks in each state.
     pub counts: StateCounts,
+    /// Set if a full disk has ended retentions early. Tasks that finished before this time may be missing.
+    /// Left out in responses that change the queue.
+    #[serde(default, with = "OptionalRfc3339")]
+    pub complete_since: Option<Timestamp>,
     /// The size of all unfinished tasks in bytes, as `max_bytes` counts it.
     pub bytes: u64,
     /// The time since the oldest ready task was enqueued, in milliseconds; left out if no task is
@@ -355,6 +360,7 @@ mod tests {
             oldest_ready_age_ms: Some(7),
             waits_for: None,
             rates: Some(QueueRates { enqueue_per_second: 0.5, ack_per_second: 0.0 }),
+            complete_since: None,
         };
         let json = serde_json::to_string(&document).expect("a document has a JSON form");
         assert_eq!(

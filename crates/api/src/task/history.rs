@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use serde_with::skip_serializing_none;
 use strum::{Display, IntoStaticStr, VariantArray};
 
-use crate::TaskState;
 use crate::json::Rfc3339;
+use crate::{ReportDocument, TaskState};
 
 /// A change to a task, as listed in its history and in the event stream.
 #[derive(
@@ -85,6 +85,9 @@ impl TaskChange {
 pub struct TaskHistory {
     /// The changes, oldest first.
     pub history: Vec<HistoryItem>,
+    /// The last progress and log of each of the last 10 attempts that have reported any, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reports: Vec<ReportDocument>,
 }
 
 /// A change in the history of a task.

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use serde_with::skip_serializing_none;
 
 use crate::InvalidField;
-use crate::json::Rfc3339;
+use crate::json::{OptionalRfc3339, Rfc3339};
 
 pub use change::*;
 pub use document::*;
@@ -66,7 +66,7 @@ pub struct LeaseDocument {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct TaskList {
     /// The tasks with their payloads. There can be fewer than `limit` although more pages follow, if
-    /// the payloads are large or the query searches payloads or errors.
+    /// the payloads are large or the query searches payloads, errors or the archive.
     pub tasks: Vec<TaskDocument>,
     /// The `page_token` of the next page; left out on the last page.
     pub next_page_token: Option<String>,
@@ -78,6 +78,9 @@ pub struct TaskList {
     /// each state, and examines a bounded number of others.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub partly_counted: Vec<TaskState>,
+    /// Set if a full disk has ended retentions early. Tasks that finished before this time may be missing.
+    #[serde(default, with = "OptionalRfc3339")]
+    pub complete_since: Option<Timestamp>,
 }
 
 const _: () = assert!(TASKS_COUNTED_MAX == 1_000, "update the description of `partly_counted`");

@@ -85,6 +85,11 @@ enum Action {
     },
     /// Send a signal to a task with durable steps
     Signal(durable::Signal),
+    /// Show the log of each of the last attempts of a task
+    Logs {
+        /// Task id
+        task: TaskId,
+    },
     /// Show the events of a task
     History {
         /// Task id
@@ -123,6 +128,15 @@ impl Tasks {
             Some(Action::History { task }) => {
                 let events = fetch(client.task_history(task)).await?.items("history")?;
                 global.output().show_all(&events, "no history", history_table)
+            }
+            Some(Action::Logs { task }) => {
+                let history = fetch(client.task_history(task)).await?;
+                let reports = if history.reports.is_empty() {
+                    Vec::new()
+                } else {
+                    history.items("reports")?
+                };
+                global.output().show_all(&reports, "no attempt has sent a log", tables::logs)
             }
             Some(Action::Show { task }) => {
                 let task = fetch(client.task(task)).await?;
@@ -210,6 +224,9 @@ async fn next_tasks(
         query.limit = Some((count - tasks.len()).min(limits::PAGE_MAX));
         let page = fetch(client.tasks(query)).await?;
         tasks.extend(page.items("tasks")?);
+        if let Some(since) = page.complete_since.filter(|_| query.page_token.is_none()) {
+            eprintln!("a full disk has removed tasks that finished before {since}");
+        }
         query.page_token = page.next_page_token.clone();
         if tasks.len() >= count || query.page_token.is_none() {
             return Ok(tasks);

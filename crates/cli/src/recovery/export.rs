@@ -95,7 +95,7 @@ impl Export {
         }
         let skips_damage = self.node.skip_damaged;
         let (origin, head) = match self.from {
-            Some(path) => Origin::stored(path, self.node, names.clone()).await?,
+            Some(path) => Origin::stored(path, self.node, names.clone(), filter.state).await?,
             None => Origin::cluster(global).await?,
         };
         let mut queues = origin.queues().await?;
@@ -215,13 +215,17 @@ impl Origin {
         path: PathBuf,
         node: NodeFlags,
         names: BTreeSet<QueueName>,
+        state: Option<ferry_api::TaskState>,
     ) -> Result<(Self, Head), Failure> {
         let (_scratch, dir) = source::scratch()?;
         let open = move || {
             let source = node.open(&path, &dir.join("node"), false)?;
             let head = Head::new(source.about().cluster.clone(), source.about().time);
             let is_wanted = |name: &str| names.is_empty() || names.contains(name);
-            Ok::<_, Failure>((StoredCluster::open(source, &dir.join("state"), is_wanted)?, head))
+            Ok::<_, Failure>((
+                StoredCluster::open(source, &dir.join("state"), state, is_wanted)?,
+                head,
+            ))
         };
         let (cluster, head) = on_thread(open).await?;
         Ok((Self::Stored { cluster: Box::new(cluster), _scratch }, head))

@@ -29,6 +29,7 @@ from ferry_queue.app import (
     group,
 )
 from ferry_queue.durable.records import RunResult, Signal
+from ferry_queue.durable.sums import Sums
 from ferry_queue.errors import (
     ChildFailed,
     ClusterUnavailable,
@@ -91,6 +92,7 @@ __all__ = [
     "Snooze",
     "Step",
     "StepStatus",
+    "Sums",
     "TaskCancelled",
     "TaskFailed",
     "TaskFunction",

@@ -4,6 +4,8 @@ import { AsyncResource } from "node:async_hooks";
 import { performance } from "node:perf_hooks";
 import { inspect } from "node:util";
 import { ChildFailed, NonRetryableError } from "../errors.js";
+import type { Sums } from "../tasks/context.js";
+import { checkNames } from "../tasks/options.js";
 import { batchesOf } from "../tasks/producer.js";
 import { Group, Step } from "../tasks/steps.js";
 import { sending } from "../tasks/tracing.js";
@@ -14,6 +16,7 @@ import type { Pass } from "./pass.js";
 import { Halt, inHalves, unrecordable } from "./recorder.js";
 import type { Scope } from "./scope.js";
 import { type Ending, keyOf, type OpenStep, retryCommand, type State, titleOf } from "./step.js";
+import { summedBatches, total } from "./sums.js";
 import { versionOf } from "./version.js";
 
 // Time after which children are offered to a full queue again.
@@ -21,6 +24,8 @@ const FULL_DELAY_MS = 1_000;
 
 interface Child {
   readonly step: Step<unknown>;
+  /** All steps that count as this child, in a call without results. */
+  readonly summed?: readonly Step<unknown>[];
   readonly digest: string;
   /** Its position in the records. */
   position: number;
@@ -33,12 +38,18 @@ export function call(
   scope: Scope,
   name: string,
   called: Step<unknown> | Group<unknown[]>,
+  options?: { results?: boolean },
 ): Promise<unknown> {
-  const children = (called instanceof Group ? called.steps : [called]).map(childOf);
+  checkNames(options ?? {}, ["results"]);
+  const isSummed = options?.results === false;
+  const steps = (called instanceof Group ? called.steps : [called]).map(checked);
+  const children = isSummed ? [...summedBatches(steps)].map(batchOf) : steps.map(childOf);
+  const combine = (results: unknown[]): unknown =>
+    isSummed ? total(results as Sums[]) : called instanceof Group ? results : results[0];
   const caller = new AsyncResource("FerryStep");
   let known: Call | undefined;
   return pass.begin(scope, "call", name, (step) => {
-    known ??= new Call(pass, step, children, called instanceof Group);
+    known ??= new Call(pass, step, children, combine);
     return known.state(caller);
   });
 }
@@ -51,7 +62,7 @@ class Call {
     readonly pass: Pass,
     readonly step: OpenStep,
     readonly children: Child[],
-    readonly isGroup: boolean,
+    readonly combine: (results: unknown[]) => unknown,
   ) {
     this.#match();
   }
@@ -130,12 +141,12 @@ class Call {
     const { recorder } = this.pass;
     const wanted = this.#missing();
     if (recorder.history.length + wanted.length >= RECORDS_MAX)
-      throw unrecordable(`the ${wanted.length} children of ${titleOf(this.step.id)} exceed ${RECORDS_MAX} records`);
+      throw unrecordable(`the ${wanted.length} children of ${titleOf(this.step.id)} exceed ${RECORDS_MAX} records; use { results: false }`);
     const failed = new Map(wanted.map((child) => [child, this.#numberOf(child)]));
     const hadRoom = await recorder.revive(wanted.flatMap((child) => this.#outcomeOf(child)?.record.task ?? []));
     const lost = wanted.filter((child) => this.#numberOf(child) === failed.get(child));
     try {
-      for (const { step } of lost) await step.check();
+      for (const { step, summed } of lost) for (const each of summed ?? [step]) await each.check();
     } catch (error) {
       this.#thrown = { error };
       return;
@@ -148,14 +159,18 @@ class Call {
     const { name, occurrence } = this.step;
     for (const queue of new Set(children.map(({ step }) => step.task.queue))) {
       const left = children.filter(({ step }) => step.task.queue === queue);
-      for (const batch of batchesOf(left.map(({ step }) => step))) {
-        const offered = left.splice(0, batch.length);
+      const summed = left[0]?.summed ? true : undefined;
+      const batches = summed
+        ? [...left].values().map((child) => (child.summed ?? []).map((it) => ({ task: it.task, item: it.encode() })))
+        : batchesOf(left.map(({ step }) => step));
+      for (const batch of batches) {
+        const offered = left.splice(0, summed ? 1 : batch.length);
         const value = {
           positions: offered.map((it) => it.position),
           digests: offered.map((it) => it.digest),
           code: this.#code(),
         };
-        const body = withField(encode({ name, occurrence, value, queue }), "tasks", `[${batch.map((it) => it.item)}]`);
+        const body = withField(encode({ name, occurrence, value, queue, summed }), "tasks", `[${batch.map((it) => it.item)}]`);
         const hadRoom = await sending(batch[0]?.task.name ?? "", queue, batch.length, (trace) =>
           this.pass.recorder.start(body, trace),
         );
@@ -182,7 +197,7 @@ class Call {
         throw unrecordable(
           `the results of ${inspect(name)} do not fit into the records; store large results elsewhere`,
         );
-      return { ...ending, value: this.isGroup ? results : results[0] };
+      return { ...ending, value: this.combine(results) };
     }
     const { record } = failed[0];
     const position = outcomes.indexOf(failed[0]);
@@ -206,7 +221,7 @@ class Call {
   }
 }
 
-function childOf(step: unknown, position: number): Child {
+function checked(step: unknown): Step<unknown> {
   if (!(step instanceof Step))
     throw new TypeError('call takes a step or a group, as in call("resize", resize.step(image))');
   const { dependsOn, unique, onConflict, idempotencyKey } = step.task.settings;
@@ -216,6 +231,18 @@ function childOf(step: unknown, position: number): Child {
     throw new TypeError(`the child ${step.task.name} cannot have onConflict: ${onConflict}`);
   if (idempotencyKey != null)
     throw new TypeError(`the child ${step.task.name} starts once, and cannot have an idempotencyKey; remove it`);
-  const json = typeof step.payload === "string" ? step.payload : `"${step.payload.toString("base64")}"`;
-  return { step, position, digest: digestOf(json, `${step.task.name}\n`) };
+  return step;
+}
+
+function jsonOf({ payload }: Step<unknown>): string {
+  return typeof payload === "string" ? payload : `"${payload.toString("base64")}"`;
+}
+
+function childOf(step: Step<unknown>, position: number): Child {
+  return { step, position, digest: digestOf(jsonOf(step), `${step.task.name}\n`) };
+}
+
+function batchOf(summed: Step<unknown>[], position: number): Child {
+  const step = summed[0] as Step<unknown>;
+  return { step, summed, position, digest: digestOf(`[${summed.map(jsonOf)}]`, `${step.task.name}\n`) };
 }

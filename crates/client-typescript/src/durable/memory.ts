@@ -8,12 +8,18 @@ import type { TaskRecord } from "./step.js";
 
 type Task = Api["TaskDocument"];
 
+interface Sums {
+  left: number;
+  succeeded: number;
+  failed: number;
+}
+
 const STARTS_OVER_MAX = 1_000;
 
 export class Memory {
   readonly #records = new Map<Task, TaskRecord[]>();
   readonly #children = new Map<Task, Task[]>();
-  readonly #parents = new Map<Task, { parent: Task; child: number }>();
+  readonly #parents = new Map<Task, { parent: Task; child: number; sums?: Sums }>();
   readonly #waiting = new Map<Task, Api["Wake"] & { dueAt: number }>();
   #origin = performance.timeOrigin;
   #startsOver = 0;
@@ -38,10 +44,15 @@ export class Memory {
     this.#check(task);
   }
 
-  adopt(parent: Task, record: Pick<TaskRecord, "name" | "occurrence" | "value">, tasks: Task[]): void {
+  adopt(parent: Task, { summed, ...record }: Omit<Api["ChildrenRequest"], "queue" | "tasks">, tasks: Task[]): void {
     const children = this.#children.get(parent) ?? [];
-    this.append(parent, { ...record, kind: "children", child: children.length });
-    for (const task of tasks) this.#parents.set(task, { parent, child: children.push(task) - 1 });
+    const first = children.length;
+    const sums = summed ? { left: tasks.length, succeeded: 0, failed: 0 } : undefined;
+    this.append(parent, { ...record, kind: "children", child: first });
+    for (const task of tasks) {
+      const number = children.push(task) - 1;
+      this.#parents.set(task, { parent, child: sums ? first : number, sums });
+    }
     this.#children.set(parent, children);
   }
 
@@ -49,8 +60,12 @@ export class Memory {
   end(task: Task, state: Api["TaskState"]): void {
     task.state = state;
     this.#waiting.delete(task);
-    const { parent, child } = this.#parents.get(task) ?? {};
-    if (parent)
+    const { parent, child, sums } = this.#parents.get(task) ?? {};
+    if (parent && sums) {
+      sums[state === "succeeded" ? state : "failed"] += 1;
+      const value = { succeeded: sums.succeeded, failed: sums.failed };
+      if (--sums.left === 0) this.append(parent, { kind: "outcome", child, state: "succeeded", value });
+    } else if (parent)
       this.append(parent, { kind: "outcome", child, task: task.id, state, value: task.result, error: task.last_error });
     if (state === "cancelled" || (state === "dead" && task.undo))
       for (const each of this.#children.get(task) ?? []) this.cancel(each);
@@ -91,7 +106,7 @@ export class Memory {
   }
 
   #retireChildren(task: Task): void {
-    for (const child of this.#children.get(task) ?? []) if (child.state === "dead") child.state = "cancelled";
+    for (const child of this.#children.get(task) ?? []) if (child.state === "dead" && !this.#parents.get(child)?.sums) child.state = "cancelled";
   }
 
   #check(task: Task): void {

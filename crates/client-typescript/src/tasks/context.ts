@@ -53,6 +53,8 @@ export interface DurableContext extends JobContext {
   readonly call: {
     <Result>(name: string, child: Step<Result>): Promise<Result>;
     <Results extends unknown[]>(name: string, children: Group<Results>): Promise<Results>;
+    /** Only counts the children, so that there can be millions. Does not throw when they fail. */
+    (name: string, children: Group<unknown[]>, options: { results: false }): Promise<Sums>;
   };
   /** Returns the oldest unused signal with one of the names, or `undefined` after the timeout. */
   readonly wait: {
@@ -90,6 +92,12 @@ export interface TaskContext extends DurableContext {
   readonly startOver: (input?: unknown) => Promise<never>;
   /** True when a loop should call `startOver` to drop its records. */
   readonly shouldStartOver: boolean;
+}
+
+/** The numbers of children whose first ending was a success, and of the others. */
+export interface Sums {
+  readonly succeeded: number;
+  readonly failed: number;
 }
 
 /** The context of `onFailure` and `onCancel`. */

@@ -27,7 +27,9 @@ pub use capture::Capture;
 pub use context::{Context, Run};
 pub use declare::Declare;
 pub use definition::Definition;
-pub use durable::{ChildFailed, Children, MapOptions, RecordedRun, RunFailed, Signal, StepRetry};
+pub use durable::{
+    ChildFailed, Children, MapOptions, RecordedRun, RunFailed, Signal, StepRetry, Sums,
+};
 pub use errors::{BoxError, JobError, PartlyEnqueued, TaskError};
 pub use job::Job;
 pub use jobs::Jobs;

@@ -99,8 +99,7 @@ impl Backlog {
     /// Creates the next entry, [`STEP_MS`] after the last one.
     fn entry(&mut self, commands: impl IntoIterator<Item = Command>) -> Entry {
         self.entries += 1;
-        let proposal =
-            |command| Proposal { command: Some(command), idempotency: None, audit: None };
+        let proposal = |command| Proposal::from(command);
         Entry {
             at_ms: 1_800_000_000_000 + self.entries * STEP_MS,
             limits: TableLimits {

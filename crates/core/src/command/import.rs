@@ -82,6 +82,9 @@ pub struct FailedTask {
     /// The guardian for whose wards the failure task has waited, or 0. Ignored in an import.
     #[prost(uint64, tag = "10")]
     pub guardian: u64,
+    /// True while the archive has the failed task, and so keeps the rows that this one reads.
+    #[prost(bool, tag = "11")]
+    pub is_archived: bool,
 }
 
 /// The past of an imported dead letter.

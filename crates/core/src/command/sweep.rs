@@ -70,7 +70,7 @@ pub struct ChangeTasks {
     #[prost(message, optional, boxed, tag = "13")]
     pub set: Option<Box<ChangeTask>>,
     /// The tasks of this command, if their change needs what `apply` cannot read. It makes `Retry` a retry
-    /// from a step, and `Copy` needs it.
+    /// from a step, `Copy` needs it, and `Delete` needs it for archived tasks.
     #[prost(message, optional, tag = "14")]
     pub plan: Option<Plan>,
 }
@@ -125,6 +125,17 @@ pub enum TaskAction {
 }
 
 impl ChangeTasks {
+    /// Returns the task if its range has only one.
+    pub fn only_task(&self) -> Option<u64> {
+        let from = self.from.filter(|from| from.before.saturating_sub(from.after) <= 2)?;
+        Some(from.after + 1)
+    }
+
+    /// Returns true if archived tasks can change.
+    pub fn reaches_archive(&self) -> bool {
+        matches!(self.action(), TaskAction::Delete | TaskAction::Copy)
+    }
+
     /// Returns the queue if the command deletes its tasks without a further filter or a maximum.
     pub(crate) fn purged_queue(&self) -> Option<&str> {
         let whole = TaskFilter { queue: self.filter.queue.clone(), ..TaskFilter::default() };

@@ -16,7 +16,7 @@ use ferry_types::{LogIndex, QueueName, TaskId, Timestamp};
 
 use super::Machine;
 use super::task::Task;
-use crate::row::{HistoryEvent, ReplacedError, StoredDeath, TaskRow};
+use crate::row::{HistoryEvent, ReplacedError, Reports, StoredDeath, TaskRow};
 use crate::{EventName, Feature, StateName, TaskView};
 
 /// A dead letter as its old queue knew it.
@@ -129,7 +129,9 @@ impl Machine {
         (view.state, view.attempt, view.lease) = (StateName::Dead, moved.attempts, None);
         view.finished_at = Some(Timestamp::from_millis(death.at_ms));
         view.started_at = known(death.started_at_ms).map(Timestamp::from_millis);
-        view.has_report &= death.has_report;
+        if !death.has_report {
+            view.reports = Reports::default();
+        }
         if let Some(error) = death.error {
             view.error_key = error.spilled.map(|spilled| spilled.key(id.get()));
             view.last_error = error.text;

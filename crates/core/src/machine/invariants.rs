@@ -165,7 +165,9 @@ impl Machine {
             return Ok(());
         };
         let children = self.tasks.children_of(id).count();
-        let awaited = self.tasks.children_of(id).filter(|it| task.takes_outcome_of(*it)).count();
+        let awaited = self.tasks.children_of(id).filter(|it| task.takes_outcome_of(*it));
+        let numbers = awaited.filter_map(|it| Some(self.tasks.get(it)?.durable()?.child));
+        let awaited = numbers.collect::<BTreeSet<_>>().len();
         let is_abandoned =
             matches!(task.state(), TaskState::Cancelled { .. } | TaskState::Expired { .. });
         let is_valid = durable.fits()

@@ -2,6 +2,7 @@
 
 pub(crate) mod failures;
 pub(crate) mod keys;
+mod recall;
 mod records;
 mod schedules;
 mod types;
@@ -188,7 +189,8 @@ impl Machine {
             name: queue.name.clone(),
             settings: queue.settings.clone(),
             paused: queue.paused,
-            counts: queue.counts(),
+            counts: self.all_counts(number, queue),
+            complete_since: self.complete_since_of(queue),
             bytes: self.bytes(queue.size()),
             oldest_ready_at: oldest_ready.map(|task| self.aged(task.began_at())),
             enqueued_recently,
@@ -201,7 +203,9 @@ impl Machine {
     pub fn tasks_outlasting(&self, queue: &str, new: &QueueSettings) -> [usize; 2] {
         let found = self.queues.number(queue).zip(self.queue_settings(queue));
         found.map_or([0; 2], |(queue, old)| {
-            self.tasks.retentions.outlasting(queue, [old, new], self.now())
+            let [finished, dead] = self.tasks.retentions.outlasting(queue, [old, new], self.now());
+            let ended = self.kept_segments(queue).filter(|it| Self::end_of(it, new) <= self.now());
+            [finished + ended.map(|it| it.counts.finished() as usize).sum::<usize>(), dead]
         })
     }
 
@@ -222,7 +226,7 @@ impl Machine {
             QueueLoad {
                 number,
                 totals: self.stats.get(&number).map(|stats| stats.totals).unwrap_or_default(),
-                counts: queue.counts(),
+                counts: self.all_counts(number, queue),
                 oldest_ready_at: oldest_ready.map(|task| self.aged(task.began_at())),
             }
         };

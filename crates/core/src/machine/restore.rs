@@ -6,13 +6,15 @@ use crate::Feature;
 use crate::machine::Machine;
 use crate::machine::collections::TaskPages;
 use crate::machine::queue::{KeyBuckets, Limit, Queue, TokenBucket};
-use crate::machine::tables::{CachedReply, IdempotencyCache, Leaders, Namespace, Schedule};
+use crate::machine::tables::{
+    CachedReply, IdempotencyCache, Leaders, Namespace, Schedule, Segments,
+};
 use crate::machine::task::{OptionsPool, Task, TaskState};
 use crate::machine::workers::Worker;
 use crate::row::{
     ApiKeyRow, AuditRow, CountersRow, EndedRow, FailureRow, IdempotencyRow, KeyBucketRow,
-    KeyTurnRow, LeadersRow, LeftoverRow, LimitRow, QueueRow, ReleasedLockRow, ScheduleRow, TaskRow,
-    WaitRow, WorkerRow, WorkflowRow,
+    KeyTurnRow, LeadersRow, LeftoverRow, LimitRow, QueueRow, ReleasedLockRow, ScheduleRow,
+    SegmentRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
 };
 
 /// Restores a state machine from its rows, which may be added in any order.
@@ -40,6 +42,7 @@ pub struct RestoreBuilder {
     /// Numbers of the rows in the audit log, with the API key of each.
     audits: BTreeMap<u64, Box<str>>,
     failures: Vec<FailureRow>,
+    segments: Segments,
     /// The first error found.
     error: Option<String>,
 }
@@ -60,9 +63,6 @@ impl RestoreBuilder {
         match Task::from_row(row) {
             Ok(mut task) => {
                 self.options.share(&mut task);
-                if task.has_needless_history() {
-                    task.drop_history();
-                }
                 if !self.tasks.insert(id, task) {
                     self.fail(format!("task {id} is stored twice"));
                 }
@@ -147,6 +147,10 @@ impl RestoreBuilder {
         self.failures.push(row);
     }
 
+    pub fn segment(&mut self, row: SegmentRow) {
+        self.segments.insert(row);
+    }
+
     /// Returns the state machine, or a description of the first invalid or inconsistent row.
     /// Without any rows, the state machine is empty.
     pub fn finish(self) -> Result<Machine, String> {
@@ -167,7 +171,7 @@ impl RestoreBuilder {
         if let Some(error) = self.error {
             return Err(error);
         }
-        let mut machine = Machine::default();
+        let mut machine = Machine { segments: self.segments, ..Machine::default() };
         match counters {
             Some(counters) => machine.counters = counters,
             // Counters are only stored when they change, so the first limit may be stored without
@@ -227,6 +231,7 @@ impl Machine {
         }
         let mut queue = Queue::new(name, settings);
         (queue.paused, queue.places) = (paused, row.places);
+        queue.complete_since_ms = row.complete_since_ms;
         queue.bucket = TokenBucket::from_row(full_at_ns);
         (queue.keyless_turn, queue.old_key_rules) = (keyless_turn, row.old_key_rules);
         self.queues.old_key_rates.extend(row.old_key_rates_from.map(|key| (id, key)));

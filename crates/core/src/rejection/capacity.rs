@@ -64,7 +64,11 @@ pub struct TableFull {
 
 /// The command was not executed, because it must wait for a later entry.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct Deferred {}
+pub struct Deferred {
+    /// True if the leader must first look for its tasks in the archive.
+    #[prost(bool, tag = "1")]
+    pub needs_lookup: bool,
+}
 
 /// A key in `after` has no cached reply.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]

@@ -42,7 +42,9 @@ impl fmt::Display for Rejection {
                 write!(out, "no task of the queue has the unique key {unique}")
             }
             Self::TaskBusy(busy) => write!(out, "another worker has taken the task t{}", busy.task),
-            Self::Deferred(Deferred {}) => write!(out, "the entry has no room for the command"),
+            Self::Deferred(_) => {
+                write!(out, "the entry has no room for the command")
+            }
             Self::TableFull(TableFull { table, limit }) => {
                 write!(out, "the {table} of the cluster already use the maximum of {limit} bytes")
             }

@@ -1,7 +1,9 @@
-//! The parts of a task row that describe its earlier queues and leases.
+//! The parts of a task row that describe its earlier queues and leases, and their reports.
+
+use ferry_types::limits::REPORTS_MAX;
 
 use super::{Life, Output, SpilledError};
-use crate::command::{OnLoss, Unique};
+use crate::command::{OnLoss, Report, Unique};
 
 /// The past of a task in other queues.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -90,4 +92,49 @@ pub struct PastLeases {
     /// Set if a lease has reported output or open steps.
     #[prost(message, optional, tag = "11")]
     pub output: Option<Output>,
+    /// Number of the attempts before that of the last report that have sent one too.
+    #[prost(uint32, tag = "12")]
+    pub earlier_reports: u32,
+    /// True if the attempt of the last report has ended.
+    #[prost(bool, tag = "13")]
+    pub is_report_final: bool,
+}
+
+/// The last report of an attempt. Deleted with the task.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ReportRow {
+    /// Id of the task.
+    #[prost(uint64, tag = "1")]
+    pub task: u64,
+    /// Number of the attempt that sent the report.
+    #[prost(uint32, tag = "2")]
+    pub attempt: u32,
+    /// Replicated time of the report.
+    #[prost(uint64, tag = "3")]
+    pub at_ms: u64,
+    /// Progress and log.
+    #[prost(message, required, tag = "4")]
+    pub report: Report,
+    /// Its place in the ring of the task's reports.
+    #[prost(uint32, tag = "5")]
+    pub slot: u32,
+}
+
+/// The number of attempts that have sent a report.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Reports(u32);
+
+impl Reports {
+    pub(crate) fn new(has_report: bool, past: Option<&PastLeases>) -> Self {
+        Self(u32::from(has_report).saturating_add(past.map_or(0, |it| it.earlier_reports)))
+    }
+
+    /// Returns the slots of those that are kept, oldest first.
+    pub fn slots(self) -> impl DoubleEndedIterator<Item = u32> {
+        (self.0.saturating_sub(REPORTS_MAX)..self.0).map(|number| number % REPORTS_MAX)
+    }
+
+    pub fn last_slot(self) -> Option<u32> {
+        self.slots().next_back()
+    }
 }

@@ -45,6 +45,9 @@ pub struct QueueRow {
     /// The free and the taken places of its pipelines that have debts, by their first stage.
     #[prost(btree_map = "uint32, uint64", tag = "12")]
     pub places: BTreeMap<u32, u64>,
+    /// A full disk has removed tasks that have finished before this time, or 0.
+    #[prost(uint64, tag = "13")]
+    pub complete_since_ms: u64,
 }
 
 /// A move with a rate. Tasks stay in their queue until their turn.

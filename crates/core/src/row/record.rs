@@ -93,6 +93,9 @@ pub struct Durable {
     /// Log index at which its parent got its outcome, or the maximum if that no longer took any.
     #[prost(uint64, tag = "23")]
     pub outcome_index: u64,
+    /// The first of the tasks that count as one child together with this one, or 0.
+    #[prost(uint64, tag = "24")]
+    pub summed_with: u64,
 }
 
 impl Durable {
@@ -251,6 +254,20 @@ pub struct LeftoverRow {
     /// If not 0, the row is no work: it makes the wards of the task those of this guardian too.
     #[prost(uint64, tag = "6")]
     pub guardian: u64,
+    /// If set, the row is no work: it counts the outcomes of summed children, from this task on.
+    #[prost(message, optional, tag = "7")]
+    pub sums: Option<Sums>,
+}
+
+/// The outcomes so far of tasks that count as one child.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Sums {
+    /// Number of the tasks, whose ids are consecutive.
+    #[prost(uint32, tag = "1")]
+    pub tasks: u32,
+    /// Number of those whose first ending was a success.
+    #[prost(uint32, tag = "2")]
+    pub succeeded: u32,
 }
 
 /// The kind of a leftover, and the id of its task.
@@ -262,10 +279,12 @@ impl LeftoverRow {
     pub const OUTPUT: u8 = 2;
     pub const DEAD_CHILDREN: u8 = 3;
     pub const WARDS: u8 = 4;
+    pub const SUMS: u8 = 5;
 
     /// Returns its position among all such rows.
     pub const fn key(&self) -> LeftoverKey {
         let kind = match (self.records, self.is_output) {
+            _ if self.sums.is_some() => Self::SUMS,
             _ if self.dead_before > 0 => Self::DEAD_CHILDREN,
             _ if self.guardian > 0 => Self::WARDS,
             (0, _) => Self::CHILDREN,

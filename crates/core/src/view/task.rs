@@ -7,7 +7,7 @@ use ferry_types::{
 
 use crate::command::{FailedTask, Requirements, TaskOptions};
 use crate::footprint::{clear_lists, lists_bytes};
-use crate::row::{Durable, ErrorKey, Moved, Output, TaskRow};
+use crate::row::{Durable, ErrorKey, Moved, Output, Reports, TaskRow};
 use crate::state::StateName;
 
 /// A task without its payload, result, report and history. The fields are described in [`TaskRow`].
@@ -21,7 +21,7 @@ pub struct TaskView {
     pub lost_leases: u32,
     pub payload_bytes: u64,
     pub payload_is_bytes: bool,
-    pub has_report: bool,
+    pub reports: Reports,
     /// The enqueue, or the time at which the task last started over.
     pub enqueued_at: Timestamp,
     /// Set if it has started over.
@@ -87,7 +87,7 @@ impl TaskView {
             lost_leases: row.lost_leases,
             payload_bytes: row.payload_bytes,
             payload_is_bytes: row.payload_is_bytes,
-            has_report: row.has_report,
+            reports: Reports::new(row.has_report, row.past_leases.as_deref()),
             enqueued_at: Timestamp::from_millis(row.enqueued_at_ms.max(life.began_at_ms)),
             first_enqueued_at: (life.began_at_ms > 0)
                 .then(|| Timestamp::from_millis(row.enqueued_at_ms)),

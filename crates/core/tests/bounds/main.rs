@@ -44,6 +44,7 @@ impl Node {
             finished_tasks_max: 100_000,
             events_max: 1_000,
             table_bytes_max: 0,
+            memory_retention_ms: None,
         };
         let entry =
             Entry { at_ms: 1, limits, node: 1, level: *FORMAT_LEVELS.end(), ..Entry::default() };

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use ferry_core::command::{
-    Ack, Action, ChangeTask, ChangeTasks, Nack, Plan, RetryFrom, Skipped, TaskAction, TaskFilter,
+    Ack, Action, ChangeTask, ChangeTasks, Nack, Plan, RetryFrom, Skipped, Sweep, TaskAction,
+    TaskFilter,
 };
 use ferry_core::reply::Swept;
 use ferry_core::{Change, Command, Direction, EventName, Machine, Reply, StateName};
@@ -33,8 +34,8 @@ fn mixed(random: &mut fastrand::Rng) -> Node {
 
 /// Plans a step as the leader does, which ends some plans early.
 fn plan(machine: &Machine, change: &mut ChangeTasks, length: usize) -> Plan {
-    let (from, mut plan) = machine.plan_change(change).expect("the queue exists");
-    change.from = Some(from);
+    change.from.get_or_insert(Sweep { before: machine.next_task().get(), ..Sweep::default() });
+    let mut plan = machine.plan_change(change).expect("the queue exists");
     plan.truncate(length);
     for planned in plan.tasks.iter_mut().filter(|it| it.skip.is_none()) {
         let id = TaskId::new(planned.task);

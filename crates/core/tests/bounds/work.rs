@@ -83,7 +83,7 @@ fn a_change_of_fair_is_spread_over_entries() {
     let mut changes = node.accept(set_fair("q", true)).changes;
     assert!((1..KEYS).contains(&turns(&changes)));
     let applied = node.apply([set_fair("q", false)]);
-    assert_eq!(applied.outcomes[0].result, Err(Rejection::Deferred(Deferred {})));
+    assert_eq!(applied.outcomes[0].result, Err(Rejection::Deferred(Deferred::default())));
     changes.extend(applied.changes);
     assert!(node.has_work());
     changes.extend(node.finish_work());
@@ -119,7 +119,7 @@ fn a_deferred_command_changes_nothing_and_is_not_cached() {
     let mut proposals = vec![proposal(sweep(TaskAction::Delete), None); 11];
     proposals.push(last.clone());
     let outcomes = node.propose(proposals).outcomes;
-    assert_eq!(outcomes[11].result, Err(Rejection::Deferred(Deferred {})));
+    assert_eq!(outcomes[11].result, Err(Rejection::Deferred(Deferred::default())));
     assert!(node.machine().queue("other").is_none());
     let again = node.propose(vec![last]).outcomes.remove(0);
     assert!(again.result.is_ok() && !again.replayed, "{again:?}");

@@ -87,7 +87,8 @@ impl CheckedMachine {
     }
 
     pub(crate) fn report(&self, id: TaskId) -> Option<&ReportRow> {
-        self.stored.reports.get(&id)
+        let past = self.stored.tasks.get(&id)?.past_leases.as_ref();
+        self.stored.reports.get(&(id, past.map_or(0, |it| it.earlier_reports % 10)))
     }
 
     #[allow(dead_code, reason = "only some of the tests that include this module use it")]

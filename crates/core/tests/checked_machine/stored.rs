@@ -19,7 +19,7 @@ pub(super) struct Stored {
     pub(super) tasks: BTreeMap<TaskId, TaskRow>,
     payloads: BTreeMap<TaskId, Bytes>,
     pub(super) results: BTreeMap<TaskId, Bytes>,
-    pub(super) reports: BTreeMap<TaskId, ReportRow>,
+    pub(super) reports: BTreeMap<(TaskId, u32), ReportRow>,
     cached_replies: BTreeMap<u64, IdempotencyRow>,
     ended: BTreeMap<TaskId, EndedRow>,
     pub(super) records: BTreeMap<u64, BTreeMap<u32, Record>>,
@@ -189,12 +189,18 @@ impl Stored {
                 format!("leftover {key:?}")
             }
             Change::PutReport(row) => {
-                self.reports.insert(TaskId::new(row.task), reencoded(row));
-                format!("report of t{}", row.task)
+                self.reports.insert((TaskId::new(row.task), row.slot), reencoded(row));
+                format!("report {} of t{}", row.slot, row.task)
             }
-            Change::DeleteReport(id) => {
-                self.reports.remove(id);
-                format!("report of {id}")
+            Change::DeleteReport(id, slot) => {
+                self.reports.remove(&(*id, *slot));
+                format!("report {slot} of {id}")
+            }
+            Change::PutArchived(_)
+            | Change::DeleteArchived(_)
+            | Change::PutSegment(_)
+            | Change::DeleteSegment(_) => {
+                panic!("`laws/archive.rs` checks the archive")
             }
             Change::PutIdempotency(row) => {
                 self.cached_replies.insert(row.id, reencoded(row));
@@ -355,8 +361,11 @@ impl Stored {
                 "{id} has a result but has not succeeded"
             );
         }
-        let reported = self.tasks.iter().filter(|(_, row)| row.has_report).map(|(id, _)| id);
-        assert!(self.reports.keys().eq(reported), "the reports do not match the tasks");
+        let reported = self.tasks.iter().flat_map(|(id, row)| {
+            let earlier = row.past_leases.as_ref().map_or(0, |it| it.earlier_reports);
+            (0..(u32::from(row.has_report) + earlier).min(10)).map(|slot| (*id, slot))
+        });
+        assert!(self.reports.keys().copied().eq(reported), "the reports do not match the tasks");
         self.check_records();
     }
 }

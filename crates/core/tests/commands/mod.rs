@@ -14,7 +14,7 @@ pub(crate) const HOUR_MS: u64 = 3_600_000;
 
 pub(crate) fn proposal(command: Command, key: Option<String>) -> Proposal {
     let cached = |key| Idempotency { key, retention_ms: HOUR_MS, ..Idempotency::default() };
-    Proposal { command: Some(command), idempotency: key.map(cached), audit: None }
+    Proposal { command: Some(command), idempotency: key.map(cached), audit: None, lookup: None }
 }
 
 pub(crate) fn task(change: impl FnOnce(&mut TaskOptions)) -> NewTask {

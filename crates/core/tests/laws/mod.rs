@@ -1,6 +1,7 @@
 //! Laws that need no reference, on histories that also have imports, large sizes and an upgrade.
 //! The laws about answers, API keys and exports are in `tests/laws` of the repository.
 
+mod archive;
 mod declarations;
 mod old_levels;
 mod options;
@@ -49,6 +50,7 @@ fn run(history: &[Step], upgrade_at: usize, seed: u64) -> Machine {
     let (mut checked, mut progress) = (CheckedMachine::default(), Progress::default());
     let (mut clock, mut random) = (0_u64, fastrand::Rng::with_seed(seed));
     let mut declaring = fastrand::Rng::with_seed(seed.rotate_left(1));
+    let mut twins = archive::Twins::default();
     let old_level = random.u32(2..*FORMAT_LEVELS.end());
     for (number, step) in history.iter().enumerate() {
         clock = clock.saturating_add_signed(step.clock);
@@ -67,6 +69,7 @@ fn run(history: &[Step], upgrade_at: usize, seed: u64) -> Machine {
         // A leader refuses the commands of a higher level.
         let commands = entry.proposals.iter().filter_map(|it| it.command.as_ref());
         if commands.map(old_levels::first_level).all(|level| level <= entry.level) {
+            twins.apply(&entry);
             let applied = checked.apply(entry);
             options.check(&checked.machine, &applied);
             timing.check(&checked.machine, &applied);
@@ -75,6 +78,7 @@ fn run(history: &[Step], upgrade_at: usize, seed: u64) -> Machine {
             progress.record(&applied, &step.registered_workers());
         }
     }
+    twins.finish();
     checked.restart();
     let machine = std::mem::take(&mut checked.machine);
     checked.restart();

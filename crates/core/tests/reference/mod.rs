@@ -351,6 +351,7 @@ impl Reference {
             Command::Import(_)
             | Command::RecordBackup(_)
             | Command::RecordBorrowing(_)
+            | Command::DropArchived(_)
             | Command::Signal(_)
             | Command::RetryChildren(_)
             | Command::RetryFrom(_)

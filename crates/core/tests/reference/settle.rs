@@ -73,8 +73,12 @@ impl Reference {
             return Err(Rejection::LeaseLost(LeaseLost { task: id, token, state, attempt }));
         }
         if let Some(report) = report {
-            let row = ReportRow { task: id, attempt, at_ms: self.now, report: *report };
-            let task = self.task_mut(id);
+            let (at_ms, task) = (self.now, self.task_mut(id));
+            let slot = task.row.past_leases.as_mut().map_or(0, |past| {
+                past.earlier_reports += u32::from(std::mem::take(&mut past.is_report_final));
+                past.earlier_reports % 10
+            });
+            let row = ReportRow { task: id, attempt, at_ms, report: *report, slot };
             (task.report, task.row.has_report) = (Some(row), true);
         }
         let is_overdue = !is_lost && self.is_overdue(id);

@@ -41,7 +41,8 @@ fn audit() -> Audit {
 /// Returns an entry with an audit.
 pub(crate) fn audited() -> Entry {
     let command = Some(Command::RecordChange(RecordChange {}));
-    let proposal = Proposal { command, idempotency: None, audit: Some(Box::new(audit())) };
+    let proposal =
+        Proposal { command, idempotency: None, audit: Some(Box::new(audit())), lookup: None };
     Entry { proposals: vec![proposal], ..Entry::default() }
 }
 

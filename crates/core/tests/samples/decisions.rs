@@ -59,7 +59,8 @@ pub(super) fn check(golden: &mut crate::Golden) {
         ("command-waiting", Command::Dequeue(Dequeue { waiting: 2, ..Dequeue::default() }), None),
         ("command-ack-running", Command::Settle(ran), None),
     ] {
-        let proposals = vec![Proposal { command: Some(command), idempotency, audit: None }];
+        let proposals =
+            vec![Proposal { command: Some(command), idempotency, audit: None, lookup: None }];
         golden.check((name, Entry { proposals, ..super::tick().1 }));
     }
     golden.check((

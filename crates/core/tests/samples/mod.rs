@@ -2,6 +2,7 @@
 //! fields is noticed.
 
 pub(crate) mod api_keys;
+mod archive;
 mod decisions;
 pub(crate) mod endings;
 mod events;
@@ -129,6 +130,7 @@ fn entry(command: Command) -> Entry {
             command: Some(command),
             idempotency: Some(idempotency),
             audit: None,
+            lookup: None,
         }],
         ..Entry::default()
     }
@@ -141,6 +143,7 @@ pub(crate) fn tick() -> (&'static str, Entry) {
         finished_tasks_max: 4,
         events_max: 5,
         table_bytes_max: 0,
+        memory_retention_ms: None,
     };
     ("entry-tick", Entry { at_ms: 2, limits, proposals: Vec::new(), node: 6, ..Entry::default() })
 }

@@ -44,6 +44,7 @@ pub(crate) fn check(golden: &mut crate::Golden) {
         note_bytes: 0,
         ancestor_undoes: false,
         refused_token: 0,
+        summed_with: 0,
     };
     golden.check((
         "row-durable-room",

@@ -39,6 +39,7 @@ pub(crate) fn check(golden: &mut Golden) {
     golden.check(("rejection-obstacle", wrong));
     check_rows(golden);
     super::repairs::check(golden);
+    super::archive::check(golden);
 }
 
 fn check_rows(golden: &mut Golden) {

@@ -51,7 +51,7 @@ pub(super) fn cancelled_task() -> TaskRow {
 pub(super) fn report() -> ReportRow {
     let log = vec!["one".into(), "two".into()];
     let report = Report { progress: Bytes::from_static(b"0.5"), log, output: None };
-    ReportRow { task: 137, attempt: 138, at_ms: 139, report }
+    ReportRow { task: 137, attempt: 138, at_ms: 139, report, slot: 0 }
 }
 
 /// Returns a settlement with a report.

@@ -40,6 +40,7 @@ impl Session {
             finished_tasks_max: 1_000,
             events_max: 1_000,
             table_bytes_max: 0,
+            memory_retention_ms: None,
         };
         Self { checked: CheckedMachine::default(), limits, leader: 1 }
     }

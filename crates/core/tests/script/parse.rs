@@ -100,7 +100,7 @@ pub(crate) fn proposal(name: &str, text: &str) -> Option<Proposal> {
         forwarded,
         after: Vec::new(),
     });
-    Some(Proposal { command: Some(command), idempotency, audit })
+    Some(Proposal { command: Some(command), idempotency, audit, lookup: None })
 }
 
 fn enqueue(words: &mut Words) -> Enqueue {

@@ -249,7 +249,13 @@ fn rows(changes: &[Change]) -> Vec<String> {
             Change::PutOutput(..) | Change::DeleteOutput(..) => unreachable!("no script has any"),
             Change::PutLeftover(_) | Change::DeleteLeftover(_) => unreachable!("no script has any"),
             Change::PutReport(row) => add("report t", row.task, String::new()),
-            Change::DeleteReport(id) => add("-report t", id.get(), String::new()),
+            Change::DeleteReport(id, _) => add("-report t", id.get(), String::new()),
+            Change::PutArchived(_)
+            | Change::DeleteArchived(_)
+            | Change::PutSegment(_)
+            | Change::DeleteSegment(_) => {
+                panic!("scripts have no archive")
+            }
             Change::PutIdempotency(row) => add("cached reply ", row.id, String::new()),
             Change::DeleteIdempotency(id) => add("-cached reply ", *id, String::new()),
             Change::PutEnded(row) => {

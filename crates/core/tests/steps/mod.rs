@@ -129,6 +129,7 @@ impl Step {
                 forwarded: key.forwarded,
                 after: key.after.iter().map(|it| (*it).into()).collect(),
             }),
+            lookup: None,
         };
         Entry {
             at_ms,
@@ -193,6 +194,7 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
         finished_tasks_max: finished,
         events_max: events,
         table_bytes_max: 0,
+        memory_retention_ms: None,
     });
     let node = prop_oneof![8 => Just(1), 1 => Just(2), 1 => Just(3)];
     let commands = vec((random_command(), option::weighted(0.2, key())), 0..4);

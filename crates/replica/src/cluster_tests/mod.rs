@@ -215,6 +215,7 @@ fn options(
             idempotency_keys_max: 1_000,
             finished_tasks_max: 1_000,
             events_max: 1_000,
+            memory_retention_ms: None,
         },
     }
 }
@@ -231,12 +232,12 @@ fn enqueue(payload: &'static str) -> Proposal {
         create_queue: true,
         if_annotation: None,
     };
-    Proposal { command: Some(Command::Enqueue(enqueue)), idempotency: None, audit: None }
+    Proposal::from(Command::Enqueue(enqueue))
 }
 
 fn dequeue() -> Proposal {
     let dequeue = Dequeue { queues: vec!["mail".to_owned()], max: 10, ..Dequeue::default() };
-    Proposal { command: Some(Command::Dequeue(dequeue)), idempotency: None, audit: None }
+    Proposal::from(Command::Dequeue(dequeue))
 }
 
 fn leases(answer: &Answer) -> Vec<ferry_core::reply::Lease> {
@@ -271,7 +272,7 @@ async fn a_task_is_enqueued_leased_and_acked() {
     let action = Some(Action::Ack(Ack { result: Bytes::from_static(b"1"), ..Ack::default() }));
     let item = Settlement { task: lease.task, token: lease.token, action, report: None };
     let settle = Command::Settle(Settle { items: vec![item] });
-    let settled = Proposal { command: Some(settle), idempotency: None, audit: None };
+    let settled = Proposal::from(settle);
     let settled = leader.propose(settled, TIMEOUT).await.expect("the lease is settled");
     for (replica, _) in cluster.nodes.values() {
         replica.linearize(TIMEOUT).await.expect("the read succeeds");

@@ -190,6 +190,7 @@ mod tests {
                 idempotency_keys_max: count,
                 finished_tasks_max: count,
                 events_max: count,
+                memory_retention_ms: None,
             },
         };
         Replica::start(options).await.expect("the node starts").0

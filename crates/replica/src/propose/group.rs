@@ -23,6 +23,8 @@ pub(super) enum Step {
     Applied(Answer),
     /// The entry had no room for its work. It is now a group of its own.
     Deferred(Answers),
+    /// It has done nothing, because it names tasks that may be archived.
+    NeedsLookup(Box<Proposal>),
 }
 
 impl Group {
@@ -64,20 +66,6 @@ pub(super) async fn wait<T>(
         Ok(Ok(result)) => result,
         Ok(Err(_dropped)) => Err(ProposeError::Stopped),
         Err(_elapsed) => Err(ProposeError::OutcomeUnknown),
-    }
-}
-
-impl Step {
-    /// Waits until the proposal is applied.
-    pub(super) async fn answer(mut self, deadline: Instant) -> Result<Answer, ProposeError> {
-        loop {
-            match self {
-                Self::Applied(answer) => return Ok(answer),
-                Self::Deferred(later) => {
-                    self = wait(later, deadline).await?.pop().ok_or(ProposeError::Stopped)?;
-                }
-            }
-        }
     }
 }
 

@@ -25,7 +25,7 @@ use super::deferred::Deferred;
 use super::group::{self, Answers, Caller, Group, Step};
 use crate::apply::applier::Progress;
 use crate::raft::{Callback, Commands, Config, Raft};
-use crate::{Answer, ProposeError};
+use crate::{Answer, ProposeError, Replica};
 
 /// Maximum number of queued proposals. Further ones are rejected with [`ProposeError::Overloaded`].
 const QUEUE_MAX: usize = 65_536;
@@ -99,6 +99,7 @@ impl Proposer {
     /// was refused already has its error instead.
     pub(crate) async fn propose(
         &self,
+        replica: &Replica,
         checked: impl Iterator<Item = Result<Proposal, ProposeError>>,
         timeout: Duration,
         mut take: impl FnMut(ProposeResult),
@@ -113,12 +114,27 @@ impl Proposer {
             match async { group::wait(answers?, deadline).await }.await {
                 Ok(steps) => {
                     for step in steps {
-                        take(step.answer(deadline).await);
+                        take(self.answer(replica, step, deadline).await);
                     }
                     waiting.end_applied();
                 }
                 Err(error) => (0..count).for_each(|_| take(Err(error.clone()))),
             }
+        }
+    }
+
+    /// Waits until a proposal is applied.
+    async fn answer(&self, replica: &Replica, mut step: Step, deadline: Instant) -> ProposeResult {
+        loop {
+            let later = match step {
+                Step::Applied(answer) => return Ok(answer),
+                Step::Deferred(later) => later,
+                Step::NeedsLookup(mut proposal) => {
+                    Box::pin(replica.look_up(&mut proposal, deadline)).await?;
+                    self.queue_group(Group::of(*proposal))?
+                }
+            };
+            step = group::wait(later, deadline).await?.pop().ok_or(ProposeError::Stopped)?;
         }
     }
 
@@ -235,8 +251,9 @@ async fn run(
             left_over = rest;
             (proposals, callers)
         };
-        let limits = *limits.borrow();
         let entry_level = progress.format_level.max(level.lowest).max(callers.level);
+        let mut limits = *limits.borrow();
+        limits.memory_retention_ms.take_if(|_| entry_level < Feature::Archive.level());
         let permit = permits.split(1).expect("at least one permit was acquired");
         drop(permits);
         let (time, outage) = clock.stamp_entry(entry_level);
@@ -327,9 +344,12 @@ impl Callers {
                 Ok(response) => {
                     let (count, mut again) = (proposals.len(), Vec::new());
                     let mut steps = proposals.into_iter().zip(response.data).map(|(it, answer)| {
-                        let Err(Rejection::Deferred(_)) = answer.outcome.result else {
+                        let Err(Rejection::Deferred(reason)) = answer.outcome.result else {
                             return Step::Applied(answer);
                         };
+                        if reason.needs_lookup {
+                            return Step::NeedsLookup(Box::new(it));
+                        }
                         let (caller, answers) = oneshot::channel();
                         again.push(Request::Propose(Group::of(it), caller, None));
                         Step::Deferred(answers)

@@ -67,6 +67,7 @@ fn stored_body(services: &Services, request: &ApiRequest, command: &Command) -> 
         | Command::DeleteApiKey(_)
         | Command::RecordBackup(_)
         | Command::RecordBorrowing(_)
+        | Command::DropArchived(_)
         | Command::RecordChange(_) => Some(whole()),
         Command::Import(import) => {
             let queues: BTreeSet<_> = import.tasks.iter().map(|it| &it.task.queue).collect();

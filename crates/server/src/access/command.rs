@@ -1,6 +1,7 @@
 mod leases;
 mod records;
 mod schedules;
+mod tasks;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -15,9 +16,11 @@ use ferry_core::command::{
 use ferry_core::rejection::{OperationRefused, TaskNotFound, WorkerNotFound, WorkflowNotFound};
 use ferry_core::reply::Refused;
 use ferry_core::{Machine, Rejection};
+use ferry_replica::Replica;
 use ferry_types::{Permission, TaskId, WorkflowId};
 
 use super::{Grants, view};
+use crate::operations::read_disk;
 use crate::request::ApiRequest;
 use crate::response::ApiError;
 use crate::state::Services;
@@ -39,24 +42,36 @@ pub(crate) async fn authorize(
     if request.caller.restricted().is_none() {
         return Ok(());
     }
-    let mut check = |is_current| {
-        view(services, request, |index, machine, grants| {
-            let check =
-                CommandCheck { machine, grants, is_current, closed_origins: RefCell::default() };
+    let (mut is_current, mut looked_up, mut rows) = (false, Vec::new(), Vec::new());
+    loop {
+        let (index, missing, is_done) = view(services, request, |index, machine, grants| {
+            let missing = machine.tasks_to_look_up(command);
+            if missing != looked_up {
+                return Ok((index, missing, false));
+            }
+            let archived =
+                (!rows.is_empty()).then(|| machine.recall(machine.excerpt(None), rows.clone()));
+            let (archived, closed_origins) = (archived.as_ref(), RefCell::default());
+            let check = CommandCheck { machine, archived, grants, is_current, closed_origins };
             match check.command(command) {
-                Ok(()) => Ok(true),
-                Err(Denied::NotApplied) => Ok(false),
+                Ok(()) => Ok((index, missing, true)),
+                Err(Denied::NotApplied) => Ok((index, missing, false)),
                 Err(Denied::Forbidden(error)) => Err(error),
                 Err(Denied::Missing(rejection)) => Err(ApiError::rejected(&rejection, index)),
             }
-        })
-    };
-    if !check(false)? {
-        // A new leader may still have to apply the entries of the previous one.
-        Box::pin(services.replica.linearize(patience)).await?;
-        check(true)?;
+        })?;
+        if is_done {
+            return Ok(());
+        } else if missing == looked_up {
+            // A new leader may still have to apply the entries of the previous one.
+            Box::pin(services.replica.linearize(patience)).await?;
+            is_current = true;
+        } else {
+            looked_up.clone_from(&missing);
+            let read = move |disk: &Replica| disk.archived(&missing, |row| row.task.clear_lists());
+            rows = Box::pin(read_disk(services, request, index, read)).await?;
+        }
     }
-    Ok(())
 }
 
 /// Checks that the caller may wait for tasks of the queues in the name of the worker.
@@ -94,6 +109,8 @@ impl From<ApiError> for Denied {
 
 struct CommandCheck<'a> {
     machine: &'a Machine,
+    /// The archived tasks that the command names.
+    archived: Option<&'a Machine>,
     grants: &'a Grants<'a>,
     /// True if the state contains all tasks whose ids clients can know.
     is_current: bool,
@@ -195,6 +212,7 @@ impl CommandCheck<'_> {
             | Command::PutApiKey(_)
             | Command::DeleteApiKey(_)
             | Command::RecordChange(_)
+            | Command::DropArchived(_)
             | Command::RecordBackup(_)
             | Command::RecordBorrowing(_)
             | Command::EndSessions(_)
@@ -204,14 +222,13 @@ impl CommandCheck<'_> {
     }
 
     fn change_tasks(&self, change: &mut ChangeTasks) -> Result<(), Denied> {
-        let only = change.from.filter(|from| from.before.saturating_sub(from.after) <= 2);
-        if let Some(only) = only.filter(|_| change.filter.queue.is_none())
+        if let Some(id) =
+            change.only_task().map(TaskId::new).filter(|_| change.filter.queue.is_none())
             && self.grants.check_filter(Permission::Manage, &change.filter).is_err()
         {
             // The deletion of one task needs only the permission for its queue.
-            let id = TaskId::new(only.after + 1);
             let is_visible = self.sees_task(Permission::Manage, id.get())?;
-            let queue = self.machine.queue_of_task(id).filter(|_| is_visible);
+            let queue = self.state_of(id).queue_of_task(id).filter(|_| is_visible);
             let queue = queue.ok_or_else(|| ApiError::task_not_found(id))?;
             change.filter.queue = Some(queue.as_str().into());
         }
@@ -271,45 +288,6 @@ impl CommandCheck<'_> {
 
     fn queue(&self, permission: Permission, queue: &str) -> Result<(), Denied> {
         Ok(self.grants.check(permission, queue)?)
-    }
-
-    /// Returns true if the caller may use a task. Also returns true for a removed one, which the
-    /// state machine rejects. An id that is not in use yet may belong to a task of another queue by
-    /// the time at which the command is applied.
-    fn sees_task(&self, permission: Permission, task: u64) -> Result<bool, Denied> {
-        let id = TaskId::new(task);
-        match self.machine.queue_of_task(id) {
-            Some(queue) => Ok(self.grants.sees(permission, queue.as_str())?),
-            None if id < self.machine.next_task() => Ok(true),
-            None if self.is_current => Ok(false),
-            None => Err(Denied::NotApplied),
-        }
-    }
-
-    fn task(&self, permission: Permission, task: u64) -> Result<(), Denied> {
-        match self.sees_task(permission, task)? {
-            true => Ok(()),
-            false => Err(missing_task(task, None)),
-        }
-    }
-
-    /// Returns true if the caller has no permission for the queue of a task, nor for the one in
-    /// which it has died.
-    fn is_hidden(&self, task: u64) -> bool {
-        let id = TaskId::new(task);
-        self.machine.queue_of_task(id).is_some_and(|queue| !self.grants.knows(queue.as_str()))
-            && !self.machine.died_in(id).is_some_and(|queue| self.grants.knows(queue))
-    }
-
-    /// Rejects dependencies on tasks in queues for which the caller has no permission.
-    fn dependencies(&self, tasks: &[NewTask]) -> Result<(), Denied> {
-        let is_hidden = |task: &u64| self.is_hidden(*task);
-        for (item, task) in (0..).zip(tasks) {
-            if let Some(hidden) = task.options.depends_on.iter().copied().find(is_hidden) {
-                return Err(missing_task(hidden, (tasks.len() > 1).then_some(item)));
-            }
-        }
-        Ok(())
     }
 
     fn workflow(&self, first_task: u64) -> Result<(), Denied> {

@@ -241,7 +241,13 @@ pub const KEYS: &[ConfigKey] = &[
         "finished_tasks_max",
         (0, 100_000_000),
         limits::FINISHED_TASKS_MAX,
-        "Maximum number of succeeded, cancelled and expired tasks. The queue with the most loses its oldest.",
+        "Maximum number of succeeded, cancelled and expired tasks in memory. The queue with the most moves its oldest to the archive.",
+    ),
+    integer(
+        "memory_retention_ms",
+        (0, 7 * 86_400_000),
+        millis(limits::MEMORY_RETENTION),
+        "Finished tasks whose queue has a longer retention move to the archive at once.",
     ),
     integer(
         "table_bytes_max",

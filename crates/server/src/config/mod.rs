@@ -168,6 +168,7 @@ impl Config {
                 idempotency_keys_max: values.integer("idempotency_keys_max"),
                 finished_tasks_max: values.integer("finished_tasks_max"),
                 table_bytes_max: values.integer("table_bytes_max"),
+                memory_retention_ms: Some(values.integer("memory_retention_ms")),
                 events_max: values.integer("events_max"),
             },
             waiters_max: count("waiters_max"),

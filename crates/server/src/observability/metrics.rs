@@ -149,6 +149,14 @@ pub(crate) fn text(process: &ProcessState) -> String {
     out.gauge("ferry_held_unique_keys", help).value(held as f64);
     let help = "Such keys that became free early. Only a format level below 5 evicts them.";
     out.counter("ferry_held_unique_keys_evicted_total", help).value(evicted as f64);
+    let (archived, complete_since) =
+        services.replica.view(|_, it| (it.archived_tasks(), it.complete_since(|_| true)));
+    out.gauge("ferry_archived_tasks", "Finished tasks that are only on disk.")
+        .value(archived as f64);
+    let help =
+        "Time before which a full disk has removed finished tasks early, or 0 if none are missing.";
+    out.gauge("ferry_archive_complete_since_seconds", help)
+        .value(complete_since.map_or(0, |at| at.as_millis() / 1_000) as f64);
     let last_backup = services.replica.view(|_, machine| machine.last_backup());
     let help = "Time at which the last complete backup was taken, or 0 if there is none.";
     out.gauge("ferry_last_backup_at_seconds", help)
@@ -348,6 +356,7 @@ mod tests {
             enqueued_recently: 0,
             acked_recently: 0,
             totals: QueueTotals { waits: 2, waited_ms: 1_500, ..QueueTotals::default() },
+            complete_since: None,
         };
         let mut out = Scrape::default();
         write_queues(&mut out, &[queue], Timestamp::from_millis(0));

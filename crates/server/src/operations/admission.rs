@@ -144,7 +144,7 @@ pub(super) fn extension(
         report: None,
     };
     let items = leases.map(extend).take(TASKS_PER_REQUEST_MAX).collect();
-    Proposal { command: Some(Command::Settle(Settle { items })), idempotency: None, audit: None }
+    Command::Settle(Settle { items }).into()
 }
 
 /// Returns the tasks and tokens of the leases that have the same worker and queue as a settlement.
@@ -230,6 +230,7 @@ pub(super) fn demand(command: &Command) -> Demand {
         | Command::CancelWorkflow(_)
         | Command::PutApiKey(_)
         | Command::DeleteApiKey(_)
+        | Command::DropArchived(_)
         | Command::RecordBackup(_)
         | Command::RecordBorrowing(_)
         | Command::RecordChange(_) => Demand::Nothing,

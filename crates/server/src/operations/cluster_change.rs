@@ -74,7 +74,7 @@ async fn record_change(
 ) -> bool {
     let command = Command::RecordChange(RecordChange {});
     let audit = access::audit(services, request, &command);
-    let proposal = Proposal { command: Some(command), idempotency: None, audit };
+    let proposal = Proposal { command: Some(command), idempotency: None, audit, lookup: None };
     let is_recorded = services.replica.propose(proposal, router.remaining()).await.is_ok();
     if !is_recorded {
         router.pause().await;

@@ -69,7 +69,7 @@ impl<'a> CombinedProposals<'a> {
             }
         }
         let (command, idempotency) = (Some(command), Some(idempotency));
-        self.prepared.push(Proposal { command, idempotency, audit: None });
+        self.prepared.push(Proposal { command, idempotency, audit: None, lookup: None });
         Ok(None)
     }
 

@@ -332,7 +332,7 @@ impl<'a> DequeueOperation<'a> {
         };
         admitted.or_else(|refusal| self.has_stored_reply().then_some(()).ok_or(refusal))?;
         let idempotency = idempotency::for_proposal(self.services, self.request, self.step());
-        let proposal = Proposal { command: Some(command), idempotency, audit: None };
+        let proposal = Proposal { command: Some(command), idempotency, audit: None, lookup: None };
         match self.services.replica.propose(proposal, self.router.remaining()).await {
             Ok(answer) => {
                 if let Ok(Reply::Dequeued(dequeued)) = &answer.outcome.result {

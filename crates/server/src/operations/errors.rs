@@ -1,12 +1,13 @@
 //! Reads and searches the errors that tasks have spilled to disk.
 
-use ferry_core::TaskView;
 use ferry_core::command::{ChangeTasks, ErrorMatches, TaskFilter};
 use ferry_core::row::ErrorKey;
-use ferry_types::{LogIndex, Permission};
+use ferry_core::{Machine, TaskView};
+use ferry_types::{LogIndex, Permission, TaskId};
 
+use super::SearchStep;
 use super::read::read_disk;
-use crate::access;
+use crate::access::Grants;
 use crate::request::ApiRequest;
 use crate::response::ApiError;
 use crate::state::Services;
@@ -24,7 +25,13 @@ pub(crate) async fn with_errors(
     }
     read_disk(services, request, index, |replica| {
         replica.read_errors(view.spilled_errors())?;
-        let present = replica.view(|_, machine| machine.task(view.id)?.error_index);
+        let present = match replica.view(|_, machine| machine.task(view.id)) {
+            Some(task) => task.error_index,
+            None => {
+                let row = replica.archived(&[view.id.get()], |_| {})?.pop();
+                row.and_then(|row| row.task.spilled_error).map(|error| error.index)
+            }
+        };
         if view.error_key.take().is_some() && present != view.error_index {
             view.last_error = None;
         }
@@ -62,10 +69,15 @@ pub(super) async fn add_matches(
     let (mut matches, mut after) = (ErrorMatches::default(), change.from.map_or(0, |it| it.after));
     let mut start = None;
     loop {
-        let (index, (keys, until)) = access::view(services, request, |index, machine, grants| {
+        let select = |machine: &Machine, grants: &Grants<'_>| {
             grants.check_filter(Permission::Manage, &change.filter)?;
-            Ok((index, machine.errors_to_search(change, after)))
-        })?;
+            let (keys, until) = machine.errors_to_search(change, after);
+            Ok(Ok((keys, until.map(TaskId::new))))
+        };
+        let step = SearchStep { after: Some(TaskId::new(after)), ..SearchStep::of_change(change) };
+        let (index, (keys, until)) =
+            step.run(services, request, select, |key| TaskId::new(key.task)).await?;
+        let until = until.map(TaskId::get);
         matches.index = *start.get_or_insert(index.get());
         for key in matching(services, request, index, keys, &change.filter).await? {
             matches.insert(key.task);

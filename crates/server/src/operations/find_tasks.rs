@@ -1,13 +1,13 @@
 use ferry_api::TaskList;
 use ferry_core::command::TaskFilter;
 use ferry_core::rejection::StateCounts;
-use ferry_core::{Direction, StateName, TaskView};
+use ferry_core::{Direction, Machine, StateName, TaskView};
 use ferry_types::limits::{BODY_BYTES_MAX, PAGE_MAX, PAYLOADS_SEARCHED_MAX, TASKS_COUNTED_MAX};
 use ferry_types::{LogIndex, Permission, QueueName, TaskId};
 use memchr::memmem;
 
-use super::{errors, task_documents};
-use crate::access;
+use super::{Scope, SearchStep, errors, task_documents};
+use crate::access::{self, Grants};
 use crate::request::{ApiRequest, Page};
 use crate::response::ApiError;
 use crate::state::Services;
@@ -25,15 +25,16 @@ pub(crate) async fn find_tasks(
     after: Option<TaskId>,
 ) -> Result<(LogIndex, TaskList), ApiError> {
     let (mut found, mut next, mut searched) = (Vec::new(), after, 0);
-    let mut reads_errors = false;
+    let (mut reads_errors, mut is_first) = (false, true);
     let index = loop {
         // One more than the page needs, to find out whether another page follows.
-        let max = if search.payload.is_some() || reads_errors {
+        let max = if search.payload.is_some() || reads_errors || !is_first {
             PAGE_MAX
         } else {
             page.limit + 1 - found.len()
         };
-        let (index, mut views) = step(services, request, search, &mut next, max)?;
+        let (index, mut views) = step(services, request, search, &mut next, max).await?;
+        is_first = false;
         if search.filter.error_text().is_some() {
             let keys: Vec<_> = views.iter().filter_map(|view| view.error_key).collect();
             reads_errors |= !keys.is_empty();
@@ -51,7 +52,7 @@ pub(crate) async fn find_tasks(
             break index;
         }
         let bytes: u64 = found.iter().map(|view| view.lists_bytes()).sum();
-        let is_late = reads_errors && request.remaining() < request.timeout / 2;
+        let is_late = request.remaining() < request.timeout / 2;
         if next.is_none()
             || is_late
             || searched >= PAYLOADS_SEARCHED_MAX
@@ -66,10 +67,18 @@ pub(crate) async fn find_tasks(
     if tasks.len() < count {
         next = tasks.last().map(|task| task.id);
     }
-    tasks.retain(|task| !task_documents::was_removed(services, task));
+    tasks = task_documents::without_removed(services, request, index, tasks).await?;
     let next_page_token = next.map(|last| page.token(&last.to_string()));
     let payloads_searched = search.payload.is_some().then_some(searched);
     let mut list = TaskList { tasks, next_page_token, payloads_searched, ..TaskList::default() };
+    list.complete_since = access::view(services, request, |_, machine, grants| {
+        let has_archive = search.filter.state.is_none() || search.filter.state().is_archived();
+        Ok(machine.complete_since(|queue| {
+            has_archive
+                && search.filter.queue.as_deref().is_none_or(|only| only == queue.as_str())
+                && grants.allows(Permission::Read, queue.as_str())
+        }))
+    })?;
     if search.wants_counts {
         add_counts(services, request, &search.filter, &mut list).await?;
     }
@@ -88,18 +97,18 @@ async fn add_counts(
         let filter = TaskFilter { state: Some(state.into()), ..filter.clone() };
         let (mut count, mut next) = (0, None);
         for _ in 0..COUNT_STEPS_MAX {
-            let (index, found, keys, last) =
-                access::view(services, request, |index, machine, grants| {
-                    let may_read =
-                        |queue: &QueueName| grants.allows(Permission::Read, queue.as_str());
-                    let max = TASKS_COUNTED_MAX - count;
-                    let found =
-                        machine.task_ids(&filter, Direction::Descending, next, max, may_read);
-                    let (ids, last) =
-                        found.map_err(|rejection| ApiError::rejected(&rejection, index))?;
-                    let keys: Vec<_> = ids.iter().filter_map(|id| machine.error_key(*id)).collect();
-                    Ok((index, ids.len() - keys.len(), keys, last))
-                })?;
+            let (direction, max) = (Direction::Descending, TASKS_COUNTED_MAX - count);
+            let select = |machine: &Machine, grants: &Grants<'_>| {
+                let may_read = |queue: &QueueName| grants.allows(Permission::Read, queue.as_str());
+                let found = machine.task_ids(&filter, direction, next, max, may_read);
+                let with_error = |id| (id, machine.error_key(id));
+                Ok(found.map(|(ids, last)| (ids.into_iter().map(with_error).collect(), last)))
+            };
+            let step =
+                SearchStep { filter: &filter, direction, after: next, max, scope: Scope::Readable };
+            let (index, (tasks, last)) = step.run(services, request, select, |it| it.0).await?;
+            let keys: Vec<_> = tasks.iter().filter_map(|it| it.1).collect();
+            let found = tasks.len() - keys.len();
             let matching = errors::matching(services, request, index, keys, &filter).await?;
             (count, next) = (count + found + matching.len(), last);
             if next.is_none() || count == TASKS_COUNTED_MAX {
@@ -117,22 +126,23 @@ async fn add_counts(
 }
 
 /// Returns up to `max` tasks after `next`, and moves it to the last task that was examined.
-fn step(
+async fn step(
     services: &Services,
     request: &ApiRequest,
     search: &TaskSearch,
     next: &mut Option<TaskId>,
     max: usize,
 ) -> Result<(LogIndex, Vec<TaskView>), ApiError> {
-    let TaskSearch { filter, direction, .. } = search;
-    let (index, found) = access::view(services, request, |index, machine, grants| {
+    let (filter, direction, after) = (&search.filter, search.direction, *next);
+    let select = |machine: &Machine, grants: &Grants<'_>| {
         if let Some(queue) = &filter.queue {
             grants.check(Permission::Read, queue)?;
         }
         let may_read = |queue: &QueueName| grants.allows(Permission::Read, queue.as_str());
-        Ok((index, machine.tasks(filter, *direction, *next, max, may_read)))
-    })?;
-    let (views, last) = found.map_err(|rejection| ApiError::rejected(&rejection, index))?;
+        Ok(machine.tasks(filter, direction, after, max, may_read))
+    };
+    let step = SearchStep { filter, direction, after, max, scope: Scope::Readable };
+    let (index, (views, last)) = step.run(services, request, select, |view| view.id).await?;
     *next = last;
     Ok((index, views))
 }

@@ -5,6 +5,7 @@
 //! The leader's response then ends the handler as [`Exit::Forwarded`](crate::response::Exit).
 
 mod admission;
+mod archive;
 mod cluster_change;
 mod combined;
 mod dequeue;
@@ -28,6 +29,7 @@ mod watch;
 mod write;
 
 pub(crate) use admission::check_load;
+pub(crate) use archive::{Scope, SearchStep, view_task, view_workflow};
 pub(crate) use cluster_change::{ClusterChange, change_cluster};
 pub(crate) use combined::CombinedProposals;
 pub(crate) use dequeue::DequeueOperation;

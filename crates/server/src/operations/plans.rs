@@ -1,9 +1,10 @@
 //! Adds to the plan of a bulk step what only the disk has: payloads to copy, and the steps of tasks.
 
-use ferry_core::command::{Plan, PlannedTask, RetryFrom, SkipReason};
-use ferry_core::{Machine, TaskView};
+use ferry_core::TaskView;
+use ferry_core::command::{Enqueue, Plan, PlannedTask, RetryFrom, SkipReason};
+use ferry_core::row::RecordSpan;
 use ferry_types::limits::ENTRY_BYTES_MAX;
-use ferry_types::{LogIndex, TaskId};
+use ferry_types::{LogIndex, QueueName, TaskId};
 
 use super::read_disk;
 use super::records::locate_step;
@@ -15,15 +16,30 @@ use crate::translate;
 /// Size of the records that one step reads, unless a single task has more.
 const RECORD_BYTES_MAX: u64 = 2 << 20;
 
+/// The enqueue of a copy without its payload, and its size with that.
+pub(super) type Copy = Option<(Enqueue, u64)>;
+
+/// `copies` has an item for each task of the plan, which ends when they fill an entry.
 pub(super) async fn add_copies(
     services: &Services,
     request: &ApiRequest,
+    index: LogIndex,
     plan: &mut Plan,
+    copies: Vec<Copy>,
 ) -> Result<(), ApiError> {
-    let (index, copies) = select(services, plan, ENTRY_BYTES_MAX as u64, Machine::copy_of);
-    let ids: Vec<_> = copies.iter().map(|(at, _)| TaskId::new(plan.tasks[*at].task)).collect();
+    let (mut sum, mut fitting) = (0, Vec::new());
+    for (at, (copy, bytes)) in copies.into_iter().enumerate().filter_map(|(at, it)| Some((at, it?)))
+    {
+        if sum >= ENTRY_BYTES_MAX as u64 {
+            plan.truncate(at);
+            break;
+        }
+        fitting.push((at, copy));
+        sum += bytes;
+    }
+    let ids: Vec<_> = fitting.iter().map(|(at, _)| TaskId::new(plan.tasks[*at].task)).collect();
     let payloads = read_disk(services, request, index, move |disk| disk.payloads(&ids)).await?;
-    for ((at, mut copy), payload) in copies.into_iter().zip(payloads) {
+    for ((at, mut copy), payload) in fitting.into_iter().zip(payloads) {
         let Some(payload) = payload else { continue };
         copy.tasks[0].payload = payload;
         plan.tasks[at].copy = Some(Box::new(copy));
@@ -38,15 +54,11 @@ pub(super) async fn add_retries(
     plan: &mut Plan,
     (step, occurrence): (String, u32),
 ) -> Result<(), ApiError> {
-    let (index, tasks) = select(services, plan, RECORD_BYTES_MAX, |machine, id| {
-        let TaskView { queue, index, .. } = machine.task(id)?;
-        let span = machine.record_span(id).unwrap_or_default();
-        Some(((queue, index, span), machine.record_bytes(id).into()))
-    });
+    let (index, tasks) = records_to_read(services, plan);
     let (mut planned, offset) = (std::mem::take(plan), services.replica.time_offset());
     *plan = read_disk(services, request, index, move |disk| {
         let mut bytes = 0;
-        for (at, (queue, index, span)) in tasks {
+        for (at, queue, index, span) in tasks {
             if bytes > ENTRY_BYTES_MAX {
                 planned.truncate(at);
                 break;
@@ -74,26 +86,25 @@ pub(super) async fn add_retries(
     Ok(())
 }
 
-/// Returns what `read` finds for the tasks that are not skipped, with their positions. Ends the plan
-/// once the sizes that it returns have reached `bytes_max`.
-fn select<T>(
+/// Returns the position, the queue, the last change and the records of each task that is not skipped.
+/// Ends the plan once it has enough records.
+fn records_to_read(
     services: &Services,
     plan: &mut Plan,
-    bytes_max: u64,
-    read: impl Fn(&Machine, TaskId) -> Option<(T, u64)>,
-) -> (LogIndex, Vec<(usize, T)>) {
+) -> (LogIndex, Vec<(usize, QueueName, LogIndex, RecordSpan)>) {
     services.replica.view(|index, machine| {
         let (mut found, mut sum) = (Vec::new(), 0);
         for at in 0..plan.tasks.len() {
-            if sum >= bytes_max {
+            if sum >= RECORD_BYTES_MAX {
                 plan.truncate(at);
                 break;
             }
             let PlannedTask { task, skip: None, .. } = plan.tasks[at] else { continue };
-            match read(machine, TaskId::new(task)) {
-                Some((item, bytes)) => {
-                    found.push((at, item));
-                    sum += bytes;
+            let id = TaskId::new(task);
+            match machine.task(id).zip(machine.record_span(id)) {
+                Some((TaskView { queue, index, .. }, span)) => {
+                    found.push((at, queue, index, span));
+                    sum += u64::from(machine.record_bytes(id));
                 }
                 None => plan.tasks[at].set_skip(SkipReason::WrongState),
             }

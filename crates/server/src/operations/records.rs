@@ -114,6 +114,17 @@ pub(super) fn locate_step(
     let (first, _) =
         *steps.iter().find(|it| it.1 == wanted).ok_or_else(|| unknown_step(retry, &steps))?;
 
+    let (started, ended) = (RecordKind::Children, RecordKind::Outcome);
+    let summed =
+        |kind| all[first..].iter().filter(move |it| it.kind == kind && it.summed.is_some());
+    let ended: BTreeSet<_> = summed(ended).map(|it| it.child).collect();
+    if let Some(call) = summed(started).find(|it| !ended.contains(&it.child) && it.task.is_some()) {
+        let advice = format!("wait for them, or run `ferry tasks cancel --parent t{}`", retry.task);
+        return Err(ApiError::invalid(
+            "from",
+            format!("precedes {:?}, whose children have not ended; {advice}", call.name),
+        ));
+    }
     retry.children = children(&all[first..]).collect();
     retry.first = u32::try_from(first).expect("a task has few records");
     Ok(())
@@ -134,7 +145,8 @@ async fn documents(
 fn children(records: &[RecordDocument]) -> impl Iterator<Item = u64> {
     let starts = records
         .iter()
-        .filter(|it| it.kind == RecordKind::Children && it.name != record_names::REVIVED);
+        .filter(|it| it.kind == RecordKind::Children && it.name != record_names::REVIVED)
+        .filter(|it| it.summed.is_none());
     starts.filter_map(|it| Some((it.task?.get()..).take(it.count? as usize))).flatten()
 }
 

@@ -5,9 +5,9 @@
 //! applied return their stored replies, and the sweep continues after them (G5).
 
 use axum::response::Response;
-use ferry_core::Command;
-use ferry_core::command::{ChangeTasks, ErrorMatches, Plan, Sweep, TaskAction};
+use ferry_core::command::{ChangeTasks, ErrorMatches, Plan, PlannedTask, Sweep, TaskAction};
 use ferry_core::reply::Swept;
+use ferry_core::{Command, Machine};
 use ferry_types::{LogIndex, Permission, TaskId};
 use serde::Serialize;
 
@@ -16,8 +16,8 @@ use super::leader_router::{LeaderRouter, RequestKind};
 use super::read::prepare_read;
 use super::typed_command::TypedCommand;
 use super::write::{Applied, propose_step};
-use super::{errors, plans};
-use crate::access;
+use super::{SearchStep, errors, plans};
+use crate::access::{self, Grants};
 use crate::request::ApiRequest;
 use crate::response::{ApiError, Exit};
 use crate::state::Services;
@@ -54,18 +54,20 @@ impl BulkChange {
                 step.error_matches =
                     needs_matches.then(|| ErrorMatches { until, ..ErrorMatches::default() });
                 step.plan.iter_mut().for_each(|plan| plan.next = until);
-            } else if needs_matches || step.plan.is_some() {
+                return Ok(step);
+            }
+            let is_planned = step.plan.is_some()
+                || is_needed && services.replica.view(|_, machine| machine.needs_plan(&step));
+            if needs_matches || is_planned {
                 services.replica.linearize(request.remaining()).await?;
-                if needs_matches {
-                    errors::add_matches(services, request, &mut step).await?;
-                }
-                if step.plan.is_some() {
-                    let (_, mut plan) = self.plan(services, request, &mut step).await?;
-                    if step.action() == TaskAction::Copy {
-                        plans::add_copies(services, request, &mut plan).await?;
-                    }
-                    step.plan = Some(plan);
-                }
+            }
+            if needs_matches {
+                errors::add_matches(services, request, &mut step).await?;
+            }
+            if is_planned {
+                let (index, mut plan, copies) = self.plan(services, request, &mut step).await?;
+                plans::add_copies(services, request, index, &mut plan, copies).await?;
+                step.plan = Some(plan);
             }
             Ok(step)
         };
@@ -93,7 +95,7 @@ impl BulkChange {
             if step.filter.error_text().is_some() {
                 errors::add_matches(services, request, &mut step).await?;
             }
-            let (index, plan) = self.plan(services, request, &mut step).await?;
+            let (index, plan, _) = self.plan(services, request, &mut step).await?;
             let planned = ChangeTasks { plan: Some(plan), ..step.clone() };
             let plan = authorized(services, request, planned).await?.plan.unwrap_or_default();
             let (ids, swept) =
@@ -116,18 +118,29 @@ impl BulkChange {
         services: &Services,
         request: &ApiRequest,
         step: &mut ChangeTasks,
-    ) -> Result<(LogIndex, Plan), ApiError> {
-        let (index, planned) = access::view(services, request, |index, machine, grants| {
+    ) -> Result<(LogIndex, Plan, Vec<plans::Copy>), ApiError> {
+        let before = services.replica.view(|_, machine| machine.next_task().get());
+        step.from.get_or_insert(Sweep { before, ..Sweep::default() });
+        let select = |machine: &Machine, grants: &Grants<'_>| {
             grants.check_filter(Permission::Manage, &step.filter)?;
-            Ok((index, machine.plan_change(step)))
-        })?;
-        let (from, mut plan) =
-            planned.map_err(|rejection| ApiError::rejected(&rejection, index))?;
-        step.from = Some(from);
+            let with_copy = |planned: PlannedTask| {
+                let is_copied = step.action() == TaskAction::Copy && planned.skip.is_none();
+                let copy = is_copied.then(|| machine.copy_of(TaskId::new(planned.task))).flatten();
+                (planned, copy)
+            };
+            Ok(machine.plan_change(step).map(|Plan { tasks, next }| {
+                (tasks.into_iter().map(with_copy).collect(), next.map(TaskId::new))
+            }))
+        };
+        let search = SearchStep::of_change(step);
+        let (index, (found, next)) =
+            search.run(services, request, select, |it| TaskId::new(it.0.task)).await?;
+        let (tasks, copies) = found.into_iter().unzip();
+        let mut plan = Plan { tasks, next: next.map(TaskId::get) };
         if let Some(wanted) = &self.from_step {
             plans::add_retries(services, request, &mut plan, wanted.clone()).await?;
         }
-        Ok((index, plan))
+        Ok((index, plan, copies))
     }
 }
 

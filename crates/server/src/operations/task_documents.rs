@@ -1,6 +1,7 @@
 use bytes::Bytes;
 use ferry_api::{ReportDocument, TaskDocument, TaskState};
 use ferry_core::{StateName, TaskView};
+use ferry_replica::Replica;
 use ferry_types::{LogIndex, TaskId, limits};
 
 use super::read::read_disk;
@@ -39,7 +40,8 @@ pub(crate) async fn existing_task_document(
 ) -> Result<TaskDocument, ApiError> {
     let view = view.ok_or_else(|| ApiError::task_not_found(id).at(index))?;
     let document = task_document(services, request, index, view).await?;
-    if was_removed(services, &document) { Err(ApiError::task_not_found(id)) } else { Ok(document) }
+    let existing = without_removed(services, request, index, vec![document]).await?.pop();
+    existing.ok_or_else(|| ApiError::task_not_found(id))
 }
 
 /// Returns as many tasks as fit into a body, at least one, with their payloads, results and
@@ -64,7 +66,7 @@ pub(crate) async fn task_documents(
             reader.read_errors(view.spilled_errors())?;
             let has_result = view.state == StateName::Succeeded;
             let result = if has_result { reader.result(id)? } else { None };
-            let report = if view.has_report { reader.report(id)? } else { None };
+            let report = reader.report(id, view.reports.last_slot())?;
             let report = report.map(|row| translate::report_document(row, offset));
             bytes += payload.as_ref().map_or(0, Bytes::len) + result.as_ref().map_or(0, Bytes::len);
             bytes += report.as_ref().map_or(0, log_bytes);
@@ -79,15 +81,28 @@ pub(crate) async fn task_documents(
     .await
 }
 
-/// Returns true if a task was removed before its rows were read. It must not look like a task
+/// Leaves out the tasks that were removed before their rows were read. They must not look like tasks
 /// without a payload or result.
-pub(crate) fn was_removed(services: &Services, task: &TaskDocument) -> bool {
-    let lacks_payload = task.payload.is_none() && task.payload_base64.is_none();
-    let lacks_result = task.state == TaskState::Succeeded && task.result.is_none();
-    (lacks_payload || lacks_result)
-        && services
-            .replica
-            .view(|_, machine| !machine.is_unloaded() && machine.queue_of_task(task.id).is_none())
+pub(super) async fn without_removed(
+    services: &Services,
+    request: &ApiRequest,
+    index: LogIndex,
+    tasks: Vec<TaskDocument>,
+) -> Result<Vec<TaskDocument>, ApiError> {
+    let is_whole = |task: &TaskDocument| {
+        (task.payload.is_some() || task.payload_base64.is_some())
+            && (task.state != TaskState::Succeeded || task.result.is_some())
+    };
+    let is_loaded = |id| services.replica.view(|_, machine| machine.queue_of_task(id).is_some());
+    if tasks.iter().all(|task| is_whole(task) || is_loaded(task.id)) {
+        return Ok(tasks);
+    }
+    let read = move |disk: &Replica| {
+        let exists =
+            |task: TaskDocument| Ok((is_whole(&task) || disk.has_task(task.id)?).then_some(task));
+        tasks.into_iter().map(exists).filter_map(Result::transpose).collect()
+    };
+    Box::pin(read_disk(services, request, index, read)).await
 }
 
 fn log_bytes(report: &ReportDocument) -> usize {

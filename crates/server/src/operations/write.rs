@@ -154,7 +154,7 @@ pub(super) async fn propose_step<C: TypedCommand, T>(
         };
         let may_create =
             matches!(command, Command::PutQueue(_)) && request.method == hyper::Method::PUT;
-        let proposal = Proposal { command: Some(command), idempotency, audit };
+        let proposal = Proposal { command: Some(command), idempotency, audit, lookup: None };
         let proposed = services.replica.propose(proposal, router.remaining());
         match announcements.follow(proposed).await {
             Ok(Answer { index, outcome, .. }) => {

@@ -257,7 +257,7 @@ async fn execute(
         let details: Vec<_> = changed.iter().map(|item| &item.detail).collect();
         let body = json!({"subject": subject.to_string(), "changed": details}).to_string();
         let audit = Some(access::audit_with(services, request, body));
-        let proposal = Proposal { command: Some(command), idempotency: None, audit };
+        let proposal = Proposal { command: Some(command), idempotency: None, audit, lookup: None };
         (subject, changed, services.replica.propose(proposal, remaining).await)
     };
     let mut answers = stream::iter(steps).map(propose).buffered(PROPOSALS_MAX);

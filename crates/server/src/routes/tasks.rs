@@ -15,14 +15,14 @@ use ferry_api::{ChangeTaskRequest, RetryRequest, TaskDocument};
 use ferry_core::TaskView;
 use ferry_core::command::{Cancel, Retry, RetryFrom, RunNow};
 use ferry_core::reply::TaskChanged;
+use ferry_core::row::Reports;
 use ferry_types::{LogIndex, QueueName, TaskId};
 use hyper::StatusCode;
 
 use super::writes::Write;
-use crate::access;
 use crate::operations::{
     TypedCommand, existing_task_document, find_tasks, prepare_read, propose_with, read_disk,
-    task_document, with_errors,
+    task_document, view_task, with_errors,
 };
 use crate::request::{ApiRequest, Page, PathParam};
 use crate::response::{ApiError, Exit};
@@ -45,24 +45,21 @@ pub(super) async fn get(
     request: ApiRequest,
 ) -> Result<Response, Exit> {
     let freshness = prepare_read(&services, &request).await?;
-    let (index, document) = find_task(&services, &request, id).await?;
     let now = services.replica.now();
-    let (waits_for, failure) = access::view(&services, &request, |_, machine, grants| {
-        Ok((translate::task_waits_for(machine, grants, id, now), machine.failure_of_task(id)))
-    })?;
+    let (index, view, waits_for, failure) =
+        view_task(&services, &request, id, |index, machine, grants| {
+            let view = grants.visible_task(machine, id)?.and_then(|id| machine.task(id));
+            Ok((
+                index,
+                view,
+                translate::task_waits_for(machine, grants, id, now),
+                machine.failure_of_task(id),
+            ))
+        })
+        .await?;
+    let document = existing_task_document(&services, &request, index, id, view).await?;
     let document = TaskDocument { waits_for, failure, ..document };
     Ok(freshness.json(index, &document))
-}
-
-async fn find_task(
-    services: &Services,
-    request: &ApiRequest,
-    id: TaskId,
-) -> Result<(LogIndex, TaskDocument), ApiError> {
-    let (index, view) = access::view(services, request, |index, machine, grants| {
-        Ok((index, grants.visible_task(machine, id)?.and_then(|id| machine.task(id))))
-    })?;
-    Ok((index, existing_task_document(services, request, index, id, view).await?))
 }
 
 /// `GET /v1/tasks`: lists tasks without leasing them. A page has fewer tasks than `limit` if their
@@ -97,19 +94,28 @@ pub(super) async fn history(
     request: ApiRequest,
 ) -> Result<Response, Exit> {
     let freshness = prepare_read(&services, &request).await?;
-    let (index, until) = access::view(&services, &request, |index, machine, grants| match grants
-        .only_death(machine, id)
-    {
-        Some(death) => Ok((index, Some(death.index.unwrap_or_default()))),
-        None => Ok((index, grants.visible_task(machine, id)?.map(|_| index))),
-    })?;
+    let (index, until, reports) = view_task(&services, &request, id, |index, machine, grants| {
+        if let Some(death) = grants.only_death(machine, id) {
+            return Ok((index, Some(death.index.unwrap_or_default()), Reports::default()));
+        }
+        let task = grants.visible_task(machine, id)?.and_then(|id| machine.task(id));
+        Ok((index, task.as_ref().map(|_| index), task.map(|it| it.reports).unwrap_or_default()))
+    })
+    .await?;
     let not_found = || ApiError::task_not_found(id).at(index);
     let until = until.ok_or_else(not_found)?;
-    let row = read_disk(&services, &request, index, move |disk| disk.task_with_history(id)).await?;
+    let (row, reports) = read_disk(&services, &request, index, move |disk| {
+        let reports = reports.slots().filter_map(|slot| disk.report(id, Some(slot)).transpose());
+        Ok((disk.task_with_history(id)?, reports.collect::<Result<Vec<_>, _>>()?))
+    })
+    .await?;
     let events = services.replica.view(|_, machine| machine.history(row?));
     let mut events = events.ok_or_else(not_found)?;
     events.retain(|event| event.index <= until);
-    let document = translate::history_document(events, services.replica.time_offset());
+    let offset = services.replica.time_offset();
+    let mut document = translate::history_document(events, offset);
+    document.reports =
+        reports.into_iter().map(|it| translate::report_document(it, offset)).collect();
     Ok(freshness.json(index, &document))
 }
 
@@ -205,9 +211,10 @@ pub(super) async fn changed_task(
     let document = task_document(services, request, index, view).await;
     let mut document = document.map_err(|_| ApiError::outcome_unknown())?;
     // The reply may be a stored one, and its task may have moved to a queue of others since.
-    let may_see = access::view(services, request, |_, machine, grants| {
+    let may_see = view_task(services, request, document.id, |_, machine, grants| {
         Ok(grants.sees_payload(machine, document.id))
-    });
+    })
+    .await;
     if !may_see.unwrap_or(false) {
         (document.payload, document.payload_base64, document.result, document.report) =
             Default::default();

@@ -8,17 +8,20 @@ use ferry_api::{
     CheckedWorkflowTask, NewWorkflow, SubmittedTask, SubmittedWorkflow, WorkflowDocument,
     WorkflowGraph, WorkflowList, WorkflowState, WorkflowStatus,
 };
-use ferry_core::Machine;
-use ferry_core::command::{CancelWorkflow, SubmitWorkflow, WorkflowTask};
+use ferry_core::command::{CancelWorkflow, SubmitWorkflow, TaskFilter, WorkflowTask};
 use ferry_core::rejection::{Rejection, WorkflowNotFound};
+use ferry_core::reply::WorkflowView;
 use ferry_core::row::TimeOffset;
+use ferry_core::{Direction, Machine};
 use ferry_types::limits::PAGE_MAX;
-use ferry_types::{Permission, TaskId, TaskRef, WorkflowId};
+use ferry_types::{LogIndex, Permission, TaskId, TaskRef, WorkflowId};
 use hyper::StatusCode;
 
 use super::tasks::traceparent;
-use crate::access::{self, Grants};
-use crate::operations::{prepare_read, propose_with, respond, run_in_steps};
+use crate::access::Grants;
+use crate::operations::{
+    Applied, Scope, SearchStep, prepare_read, propose_with, run_in_steps, view_workflow,
+};
 use crate::request::{ApiRequest, Page, PathParam};
 use crate::response::{ApiError, Exit};
 use crate::state::Services;
@@ -79,24 +82,37 @@ pub(super) async fn list(services: Services, request: ApiRequest) -> Result<Resp
     };
     let freshness = prepare_read(&services, &request).await?;
     let mut workflows = Vec::new();
+    let has_ended = state != Some(WorkflowState::Running) && stalled != Some(true);
+    let scope = if has_ended { Scope::Workflows } else { Scope::Nothing };
+    let (filter, direction, max) = (&TaskFilter::default(), Direction::Descending, PAGE_MAX);
     // Searches in steps, so that the state is never locked for long.
     let index = loop {
-        let (index, step) = access::view(&services, &request, |index, machine, _| {
-            let views = machine.workflows(before).take(PAGE_MAX + 1);
-            let step = views.map(|view| translate::workflow_status(&view, machine.time_offset()));
-            Ok((index, step.collect::<Vec<_>>()))
-        })?;
-        before = step.last().map(|last| last.id);
+        let select = |machine: &Machine, _: &Grants<'_>| {
+            let views = machine.workflows(before).take(max);
+            let step: Vec<_> =
+                views.map(|it| translate::workflow_status(&it, machine.time_offset())).collect();
+            let last = step.last().filter(|_| step.len() == max).map(|it| it.id.first_task());
+            Ok(Ok((step, last)))
+        };
+        let step =
+            SearchStep { filter, direction, after: before.map(WorkflowId::first_task), max, scope };
+        let (index, (step, last)) =
+            step.run(&services, &request, select, |it| it.id.first_task()).await?;
+        before = last.map(WorkflowId::new);
         workflows.extend(step.into_iter().filter(is_wanted));
-        if before.is_none() || workflows.len() > page.limit {
+        if before.is_none()
+            || workflows.len() > page.limit
+            || request.remaining() < request.timeout / 2
+        {
             break index;
         }
         tokio::task::yield_now().await;
     };
-    let has_more = workflows.len() > page.limit;
-    workflows.truncate(page.limit);
-    let last = workflows.last().filter(|_| has_more);
-    let next_page_token = last.map(|last| page.token(&last.id.to_string()));
+    if workflows.len() > page.limit {
+        workflows.truncate(page.limit);
+        before = workflows.last().map(|last| last.id);
+    }
+    let next_page_token = before.map(|last| page.token(&last.to_string()));
     Ok(freshness.json(index, &WorkflowList { workflows, next_page_token }))
 }
 
@@ -108,26 +124,23 @@ pub(super) async fn get(
 ) -> Result<Response, Exit> {
     let page = Page::parse(&request)?;
     let after = last_task(&page)?;
-    let select = |machine: &Machine, grants: &Grants<'_>| {
-        if !is_visible(machine, grants, id)? {
-            return Ok((None, Vec::new()));
-        }
-        Ok((machine.workflow(id), machine.workflow_tasks(id, after, page.limit + 1)))
-    };
-    let not_found = || WorkflowNotFound { workflow: id.first_task().get() };
-    respond(&services, &request, select, |(view, mut tasks)| {
-        let view = view.ok_or_else(|| Rejection::WorkflowNotFound(not_found()))?;
-        let has_more = tasks.len() > page.limit;
-        tasks.truncate(page.limit);
-        let last = tasks.last().filter(|_| has_more).map(|last| last.task.id);
-        let tasks = tasks.into_iter().filter_map(translate::graph_task).collect();
-        Ok(WorkflowDocument {
-            status: translate::workflow_status(&view, services.replica.time_offset()),
-            graph: WorkflowGraph { tasks },
-            next_page_token: last.map(|last| page.token(&last.to_string())),
+    let freshness = prepare_read(&services, &request).await?;
+    let (index, view, mut tasks) =
+        view_workflow(&services, &request, id, |index, machine, grants| {
+            let view = find(index, machine, grants, Permission::Read, id)?;
+            Ok((index, view, machine.workflow_tasks(id, after, page.limit + 1)))
         })
-    })
-    .await
+        .await?;
+    let has_more = tasks.len() > page.limit;
+    tasks.truncate(page.limit);
+    let last = tasks.last().filter(|_| has_more).map(|last| last.task.id);
+    let tasks = tasks.into_iter().filter_map(translate::graph_task).collect();
+    let document = WorkflowDocument {
+        status: translate::workflow_status(&view, services.replica.time_offset()),
+        graph: WorkflowGraph { tasks },
+        next_page_token: last.map(|last| page.token(&last.to_string())),
+    };
+    Ok(freshness.json(index, &document))
 }
 
 /// Returns the last task of the previous page.
@@ -136,21 +149,25 @@ fn last_task(page: &Page) -> Result<Option<TaskId>, ApiError> {
     after.map_err(|invalid| ApiError::invalid_name("page_token", &invalid))
 }
 
-/// Returns false if the caller may not know that the workflow exists.
-///
 /// # Errors
-/// The caller may not read one of its queues, but has another permission for it.
-fn is_visible(machine: &Machine, grants: &Grants<'_>, id: WorkflowId) -> Result<bool, ApiError> {
+/// The workflow does not exist, or the caller lacks the permission for one of its queues.
+fn find(
+    index: LogIndex,
+    machine: &Machine,
+    grants: &Grants<'_>,
+    permission: Permission,
+    id: WorkflowId,
+) -> Result<WorkflowView, ApiError> {
+    let missing = Rejection::WorkflowNotFound(WorkflowNotFound { workflow: id.first_task().get() });
     // Finding the queues visits all tasks of the workflow.
-    if grants.check_route(Access::AllQueues(Permission::Read)).is_ok() {
-        return Ok(true);
-    }
-    for queue in machine.queues_of_workflow(id) {
-        if !grants.sees(Permission::Read, queue.as_str())? {
-            return Ok(false);
+    if grants.check_route(Access::AllQueues(permission)).is_err() {
+        for queue in machine.queues_of_workflow(id) {
+            grants
+                .sees(permission, queue.as_str())?
+                .ok_or_else(|| ApiError::rejected(&missing, index))?;
         }
     }
-    Ok(true)
+    machine.workflow(id).ok_or_else(|| ApiError::rejected(&missing, index))
 }
 
 /// `DELETE /v1/workflows/{workflow}`: cancels the tasks that have not finished.
@@ -160,14 +177,22 @@ pub(super) async fn cancel(
     request: ApiRequest,
 ) -> Result<Response, Exit> {
     let workflow = id.first_task().get();
-    let build = |from| CancelWorkflow { workflow, from };
-    let (applied, last) = run_in_steps(
-        &services,
-        &request,
-        |from, _| std::future::ready(Ok(build(from))),
-        |step| step.next,
-    )
-    .await?;
-    let document = translate::workflow_status(&last.workflow, services.replica.time_offset());
+    let build = |from, _| std::future::ready(Ok(CancelWorkflow { workflow, from }));
+    let (applied, view) = match run_in_steps(&services, &request, build, |step| step.next).await {
+        Ok((applied, last)) => (applied, last.workflow),
+        // An archived workflow has nothing left to cancel.
+        Err(Exit::Failed(error)) if error.status() == StatusCode::NOT_FOUND => {
+            view_workflow(&services, &request, id, |index, machine, grants| {
+                let view = find(index, machine, grants, Permission::Manage, id)?;
+                Ok((Applied { index, is_replayed: false }, view))
+            })
+            .await
+            .ok()
+            .filter(|(_, view)| view.counts.unfinished() == 0)
+            .ok_or(error)?
+        }
+        Err(exit) => return Err(exit),
+    };
+    let document = translate::workflow_status(&view, services.replica.time_offset());
     Ok(applied.json(StatusCode::OK, &document))
 }

@@ -132,7 +132,7 @@ async fn move_calendars(replica: &Replica, offset: TimeOffset) -> bool {
 
 /// Returns `None` if the command has failed or was rejected.
 async fn propose(replica: &Replica, fire: Fire) -> Option<Fired> {
-    let proposal = Proposal { command: Some(Command::Fire(fire)), idempotency: None, audit: None };
+    let proposal = Proposal::from(Command::Fire(fire));
     let reply = replica.propose(proposal, TIMEOUT).await.ok()?.outcome.result.ok()?;
     if let Reply::Fired(fired) = reply { Some(fired) } else { None }
 }

@@ -44,7 +44,7 @@ pub(crate) fn history_document(events: Vec<HistoryView>, offset: TimeOffset) -> 
         worker: event.worker,
         error: event.error,
     };
-    api::TaskHistory { history: events.into_iter().map(item).collect() }
+    api::TaskHistory { history: events.into_iter().map(item).collect(), reports: Vec::new() }
 }
 
 pub(crate) fn failure_document(view: FailureView, offset: TimeOffset) -> api::FailureDocument {

@@ -183,6 +183,7 @@ pub(crate) fn queue_document(view: QueueView, now: Timestamp) -> api::QueueDocum
         paused: view.paused,
         paused_keys: Vec::new(),
         counts: counts(&view.counts),
+        complete_since: view.complete_since,
         bytes: view.bytes,
         oldest_ready_age_ms: view
             .oldest_ready_at
@@ -210,6 +211,7 @@ pub(crate) fn queue_document_after_write(
         paused: status.paused,
         paused_keys: Vec::new(),
         counts: counts(&status.counts),
+        complete_since: None,
         bytes: status.bytes,
         oldest_ready_age_ms: status.oldest_ready_age_ms,
         waits_for: None,

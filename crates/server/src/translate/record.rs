@@ -61,6 +61,7 @@ pub(crate) fn imported_record(record: api::RecordDocument, offset: TimeOffset) -
         state: record.state.map_or(StateName::Unknown, state_name).into(),
         error: record.error.unwrap_or_default(),
         omitted: record.omitted,
+        summed: record.summed.unwrap_or_default(),
     }
 }
 
@@ -73,6 +74,7 @@ pub(crate) fn record_document(record: Record, offset: TimeOffset) -> api::Record
         matches!(kind, RecordKind::Children | RecordKind::Outcome).then_some(record.child);
     document.task = (record.task > 0).then(|| TaskId::new(record.task));
     document.count = (record.count > 0).then_some(record.count);
+    document.summed = (record.summed > 0).then_some(record.summed);
     document.state = Some(record.state()).filter(|it| *it != StateName::Unknown).map(task_state);
     document.error = Some(record.error).filter(|error| !error.is_empty());
     document.digest = Some(record.digest).filter(|digest| !digest.is_empty());

@@ -54,7 +54,10 @@ pub(super) async fn run(replica: &Replica, may_lease: impl Fn() -> bool, stop: &
         }
         let wake = |job: &TaskId| {
             let command = Some(Command::RunNow(RunNow { task: job.get() }));
-            replica.propose(Proposal { command, idempotency: None, audit: None }, INTERVAL * 10)
+            replica.propose(
+                Proposal { command, idempotency: None, audit: None, lookup: None },
+                INTERVAL * 10,
+            )
         };
         let answers = stop.run_until_cancelled(join_all(jobs.iter().map(wake))).await;
         if answers.is_none_or(|all| all.iter().any(Result::is_err)) {

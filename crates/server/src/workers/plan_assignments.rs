@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     fn apply(machine: &mut Machine, command: Command) {
-        let proposals = vec![Proposal { command: Some(command), idempotency: None, audit: None }];
+        let proposals = vec![Proposal::from(command)];
         let entry = Entry { proposals, ..Entry::default() };
         let applied = machine.apply(LogIndex::new(1), entry);
         assert!(applied.outcomes.iter().all(|outcome| outcome.result.is_ok()));

@@ -108,9 +108,7 @@ fn plan(replica: &Replica, workers: &Workers, plans: &VecDeque<AssignmentPlan>) 
 
 async fn propose(replica: &Replica, items: Vec<Assignment>) -> Result<Answer, ProposeError> {
     let command = Command::Assign(Assign { items });
-    replica
-        .propose(Proposal { command: Some(command), idempotency: None, audit: None }, TIMEOUT)
-        .await
+    replica.propose(Proposal::from(command), TIMEOUT).await
 }
 
 fn handle_answer(

@@ -88,7 +88,7 @@ async fn check_due(replica: &Replica, workers: &Workers) {
 async fn end_sessions(replica: &Replica, workers: &Workers, mut expired: Vec<Session>) {
     while !expired.is_empty() {
         let command = Command::EndSessions(EndSessions { sessions: expired.clone() });
-        let proposal = Proposal { command: Some(command), idempotency: None, audit: None };
+        let proposal = Proposal::from(command);
         let Ok(answer) = replica.propose(proposal, TIMEOUT).await else { return };
         let Ok(Reply::SessionsEnded(ended)) = answer.outcome.result else { return };
         workers.ended.fetch_add(ended.ended.into(), Ordering::Relaxed);

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use ferry_core::row::{CountersRow, LeaderRow, LeadersRow, QueueRow, ScheduleRow, TaskRow};
+use ferry_core::row::{
+    ArchivedRow, CountersRow, LeaderRow, LeadersRow, QueueRow, ScheduleRow, TaskRow,
+};
 use ferry_core::{FORMAT_LEVELS, StateName};
 use ferry_types::{QueueName, ScheduleName};
 use prost::Message;
@@ -105,13 +107,10 @@ impl Contents {
                 let queue = QueueContents { name, paused, ..QueueContents::default() };
                 self.queues.extend((!deleted).then_some((id, queue)));
             }
-            Keyspace::Task => {
-                let task = TaskRow::decode(value).ok()?;
-                let state = Some(task.state()).filter(|state| *state != StateName::Unknown)?;
-                if let Some(queue) = self.queues.get_mut(&task.queue) {
-                    *queue.tasks.entry(state).or_default() += 1;
-                    queue.payload_bytes = queue.payload_bytes.checked_add(task.payload_bytes)?;
-                }
+            Keyspace::Task => self.count_task(&TaskRow::decode(value).ok()?)?,
+            Keyspace::Archived => {
+                let ArchivedRow { task, .. } = ArchivedRow::decode(value).ok()?;
+                self.count_task(&task)?;
             }
             Keyspace::Schedule => {
                 let ScheduleRow { schedule, settings, .. } = ScheduleRow::decode(value).ok()?;
@@ -140,7 +139,19 @@ impl Contents {
             | Keyspace::Output
             | Keyspace::Leftover
             | Keyspace::KeyBucket
+            | Keyspace::LaterReport
+            | Keyspace::Segment
+            | Keyspace::Index
             | Keyspace::ReleasedLock => {}
+        }
+        Some(())
+    }
+
+    fn count_task(&mut self, task: &TaskRow) -> Option<()> {
+        let state = Some(task.state()).filter(|state| *state != StateName::Unknown)?;
+        if let Some(queue) = self.queues.get_mut(&task.queue) {
+            *queue.tasks.entry(state).or_default() += 1;
+            queue.payload_bytes = queue.payload_bytes.checked_add(task.payload_bytes)?;
         }
         Some(())
     }

@@ -148,13 +148,15 @@ impl<'a> Source<'a> {
     }
 
     /// Copies the state to the new directory `scratch` and opens it. Only the tasks of queues for
-    /// which `is_wanted` returns true have their payloads, results, reports and records.
+    /// which `is_wanted` returns true have their payloads, results, reports and records. The archive
+    /// is copied whole or not at all.
     ///
     /// # Errors
     /// The source is cut, damaged or newer, or `scratch` cannot be written.
     pub fn open(
         self,
         scratch: &Path,
+        with_archive: bool,
         is_wanted: impl Fn(&str) -> bool,
     ) -> Result<OpenedState, OfflineError> {
         let (mut builder, mut wanted) = (StateBuilder::create(scratch)?, BTreeSet::new());
@@ -174,8 +176,10 @@ impl<'a> Source<'a> {
             }
             let is_needed = match keyspace {
                 Some(keyspace) if Keyspace::CONTENTS.contains(&keyspace) => {
-                    key[1..].first_chunk::<8>().is_some_and(|id| wanted.contains(id))
+                    with_archive
+                        || key[1..].first_chunk::<8>().is_some_and(|id| wanted.contains(id))
                 }
+                Some(Keyspace::Segment | Keyspace::Archived | Keyspace::Index) => with_archive,
                 other => other != Some(Keyspace::Events),
             };
             if is_needed { Ok(builder.row(key, value)?) } else { Ok(()) }

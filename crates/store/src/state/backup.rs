@@ -31,7 +31,7 @@ impl State {
         out: impl Write + Send + 'static,
         done: impl FnOnce(Result<[u8; 32], BackupError>) + Send + 'static,
     ) -> io::Result<()> {
-        let out = Paced { out, db: self.db(), applied: None, resumed_at: Instant::now() };
+        let out = Paced { out, pace: Pace::new(self.db()) };
         let read = move |rows: &mut dyn Iterator<Item = Row>| {
             lower_priority();
             write(rows, &head, out)
@@ -53,24 +53,43 @@ fn write(
     Ok(writer.finish()?)
 }
 
-/// Pauses after each frame if the node has applied an entry since the previous one.
-struct Paced<W> {
-    out: W,
+/// Pauses after each part of a scan if the node has applied an entry since the previous one.
+pub(super) struct Pace {
     db: Arc<Db>,
     applied: Option<Bytes>,
     resumed_at: Instant,
 }
 
-impl<W: Write> Write for Paced<W> {
-    fn write(&mut self, frame: &[u8]) -> io::Result<usize> {
-        let work = self.resumed_at.elapsed();
-        self.out.write_all(frame)?;
+impl Pace {
+    pub(super) fn new(db: Arc<Db>) -> Self {
+        Self { db, applied: None, resumed_at: Instant::now() }
+    }
+
+    /// Returns the time since the last pause.
+    pub(super) fn work(&self) -> Duration {
+        self.resumed_at.elapsed()
+    }
+
+    pub(super) fn pause(&mut self, work: Duration) {
         // The scan reports a failure of the database.
         let applied = self.db.get(&APPLIED_KEY).ok().flatten();
         if std::mem::replace(&mut self.applied, applied) != self.applied {
             thread::sleep(PAUSE_MAX.min(work * PAUSE_FACTOR));
         }
         self.resumed_at = Instant::now();
+    }
+}
+
+struct Paced<W> {
+    out: W,
+    pace: Pace,
+}
+
+impl<W: Write> Write for Paced<W> {
+    fn write(&mut self, frame: &[u8]) -> io::Result<usize> {
+        let work = self.pace.work();
+        self.out.write_all(frame)?;
+        self.pace.pause(work);
         Ok(frame.len())
     }
 

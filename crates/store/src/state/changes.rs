@@ -1,14 +1,16 @@
 use bytes::Bytes;
 use ferry_core::Change;
+use ferry_core::row::ArchivedRow;
 use ferry_types::{LogIndex, TaskId};
 use prost::Message;
 
 use super::db::Memtable;
 use super::keyspace::{
-    APPLIED_KEY, COUNTERS_KEY, LEADERS_KEY, MEMBERSHIP_KEY, api_key_key, audit_key, bucket_key,
-    ended_key, error_key, events_key, failure_key, history_key, idempotency_key, lane_key,
-    leftover_key, limit_key, output_key, payload_key, queue_key, record_key, released_lock_key,
-    report_key, result_key, schedule_key, task_key, wait_key, worker_key, workflow_key,
+    APPLIED_KEY, COUNTERS_KEY, LEADERS_KEY, MEMBERSHIP_KEY, api_key_key, archived_key, audit_key,
+    bucket_key, ended_key, error_key, events_key, failure_key, history_key, idempotency_key,
+    index_key, lane_key, leftover_key, limit_key, output_key, payload_key, queue_key, record_key,
+    released_lock_key, report_slot_key, result_key, schedule_key, segment_key, task_key, wait_key,
+    worker_key, workflow_key,
 };
 use crate::row::{LogIdRow, StoredMembershipRow};
 use crate::{LogId, Membership};
@@ -48,9 +50,20 @@ fn add(table: &mut Memtable, change: &Change) {
         Change::PutPayload(id, payload) => table.put(&payload_key(*id), copied(payload)),
         Change::PutResult(id, result) => table.put(&result_key(*id), copied(result)),
         Change::PutReport(report) => {
-            table.put(&report_key(TaskId::new(report.task)), encoded(report));
+            table.put(&report_slot_key(TaskId::new(report.task), report.slot), encoded(report));
         }
-        Change::DeleteReport(id) => table.delete(&report_key(*id)),
+        Change::DeleteReport(id, slot) => table.delete(&report_slot_key(*id, *slot)),
+        Change::PutArchived(row) => {
+            table.delete(&task_key(TaskId::new(row.task.id)));
+            table.put(&archived_key(row.task.id), encoded(row));
+            index_keys(row).for_each(|key| table.put(&key, Bytes::new()));
+        }
+        Change::DeleteArchived(row) => {
+            table.delete(&archived_key(row.task.id));
+            index_keys(row).for_each(|key| table.delete(&key));
+        }
+        Change::PutSegment(row) => table.put(&segment_key(row.number), encoded(row)),
+        Change::DeleteSegment(number) => table.delete(&segment_key(*number)),
         Change::PutOutput(id, slot, row) => table.put(&output_key(*id, *slot), encoded(row)),
         Change::DeleteOutput(id, slots) => {
             slots.clone().for_each(|slot| table.delete(&output_key(*id, slot)));
@@ -114,6 +127,10 @@ fn add(table: &mut Memtable, change: &Change) {
         }
         Change::DeleteFailure(queue, slot) => table.delete(&failure_key(*queue, *slot)),
     }
+}
+
+fn index_keys(row: &ArchivedRow) -> impl Iterator<Item = [u8; 21]> {
+    row.terms().map(|term| index_key(row.segment, term, row.task.id))
 }
 
 fn encoded(message: &impl Message) -> Bytes {

@@ -6,8 +6,13 @@ use std::sync::mpsc::sync_channel;
 use sha2::{Digest, Sha256};
 
 use super::State;
+use super::backup::Pace;
 use super::db::Row;
 use crate::{ActivityKind, StoreError};
+
+/// Beyond this size, as with an archive, a digest pauses like a backup, after each part of that size.
+const UNPACED_BYTES: usize = 256 << 20;
+const PACED_BYTES: usize = 256 << 10;
 
 impl State {
     /// Calculates the SHA-256 of all rows on a separate thread and passes it to `done`. The digest
@@ -20,7 +25,16 @@ impl State {
         &self,
         done: impl FnOnce(Result<[u8; 32], StoreError>) + Send + 'static,
     ) -> io::Result<()> {
-        self.read_aside("digest", |rows| sum(rows, |_, _| Ok(())), done)
+        let (mut pace, mut bytes) = (Pace::new(self.db()), 0);
+        let take = move |key: &[u8], value: &[u8]| {
+            let before = bytes;
+            bytes = before + key.len() + value.len();
+            if bytes > UNPACED_BYTES && bytes / PACED_BYTES != before / PACED_BYTES {
+                pace.pause(pace.work());
+            }
+            Ok(())
+        };
+        self.read_aside("digest", |rows| sum(rows, take), done)
     }
 
     /// Passes all rows to `read` on a new thread. Later commits do not affect them. `done` gets the

@@ -61,11 +61,19 @@ pub(crate) enum Keyspace {
     History = 0x1a,
     /// Followed by the task's number and a slot.
     Output = 0x1b,
+    /// Followed by the task's number and a slot other than 0, which is a `Report`.
+    LaterReport = 0x1c,
+    /// Followed by the segment's number.
+    Segment = 0x1d,
+    /// Followed by the task's number.
+    Archived = 0x1e,
+    /// Followed by the numbers of the segment, of the term and of the task. Has no value.
+    Index = 0x1f,
 }
 
 impl Keyspace {
     /// All types in the order of their tags.
-    pub(crate) const ALL: [Self; 27] = [
+    pub(crate) const ALL: [Self; 31] = [
         Self::Meta,
         Self::Counters,
         Self::Queue,
@@ -93,10 +101,14 @@ impl Keyspace {
         Self::Error,
         Self::History,
         Self::Output,
+        Self::LaterReport,
+        Self::Segment,
+        Self::Archived,
+        Self::Index,
     ];
 
     /// The rows of tasks that are only on disk. Their keys begin with the task's number.
-    pub(crate) const CONTENTS: [Self; 7] = [
+    pub(crate) const CONTENTS: [Self; 8] = [
         Self::Payload,
         Self::Result,
         Self::Report,
@@ -104,16 +116,25 @@ impl Keyspace {
         Self::Error,
         Self::History,
         Self::Output,
+        Self::LaterReport,
     ];
 
     /// Returns true if each key of this type consists of the tag and eight bytes.
     pub(crate) const fn is_numbered(self) -> bool {
         use Keyspace::{
-            Audit, Ended, Events, Idempotency, Payload, Report, Result, Task, Workflow,
+            Archived, Audit, Ended, Events, Idempotency, Payload, Report, Result, Task, Workflow,
         };
         matches!(
             self,
-            Task | Payload | Result | Idempotency | Events | Ended | Workflow | Audit | Report
+            Task | Payload
+                | Result
+                | Idempotency
+                | Events
+                | Ended
+                | Workflow
+                | Audit
+                | Report
+                | Archived
         )
     }
 
@@ -170,6 +191,29 @@ pub(crate) fn result_key(id: TaskId) -> [u8; 9] {
 /// Returns the key of a report: tag, task number (u64, big-endian).
 pub(crate) fn report_key(id: TaskId) -> [u8; 9] {
     numbered_key(Keyspace::Report, id.get())
+}
+
+/// Returns the key of a slot of a task's reports.
+pub(crate) fn report_slot_key(id: TaskId, slot: u32) -> Vec<u8> {
+    if slot == 0 { report_key(id).into() } else { part_key(Keyspace::LaterReport, id, slot).into() }
+}
+
+/// Returns the key of a segment of the archive: tag, number (u64, big-endian).
+pub(crate) fn segment_key(number: u64) -> [u8; 9] {
+    numbered_key(Keyspace::Segment, number)
+}
+
+/// Returns the key of an archived task: tag, number (u64, big-endian).
+pub(crate) fn archived_key(id: u64) -> [u8; 9] {
+    numbered_key(Keyspace::Archived, id)
+}
+
+/// Returns the key of a task in the index: tag, segment (u64), term (u32), task (u64), all big-endian.
+pub(crate) fn index_key(segment: u64, term: u32, id: u64) -> [u8; 21] {
+    let mut key = [0; 21];
+    key[..13].copy_from_slice(&part_key(Keyspace::Index, TaskId::new(segment), term));
+    key[13..].copy_from_slice(&id.to_be_bytes());
+    key
 }
 
 /// Returns the key of a stored answer: tag, row number (u64, big-endian).

@@ -70,7 +70,11 @@ pub(crate) fn loader(keyspace: Keyspace) -> Option<Loader> {
         | Keyspace::Error
         | Keyspace::History
         | Keyspace::Output
+        | Keyspace::LaterReport
+        | Keyspace::Archived
+        | Keyspace::Index
         | Keyspace::Events => return None,
+        Keyspace::Segment => |to, row| Message::decode(row).map(|row| to.segment(row)),
         Keyspace::Audit => |to, row| Message::decode(row).map(|row| to.audit(row)),
         Keyspace::Failure => |to, row| Message::decode(row).map(|row| to.failure(row)),
         Keyspace::ApiKey => |to, row| Message::decode(row).map(|row| to.api_key(row)),

@@ -6,6 +6,7 @@
 //!   taken.
 //! - Taking a snapshot flushes the state, so the Raft log can be purged up to the snapshot (G11).
 
+mod archive;
 mod backup;
 pub(crate) mod build;
 mod changes;
@@ -44,7 +45,7 @@ pub use self::snapshot::{Snapshot, SnapshotFile, SnapshotMeta, SnapshotReader};
 
 use self::db::Db;
 use self::keyspace::{
-    CORRUPT_KEY, audit_key, events_key, payload_key, report_key, result_key, task_key,
+    CORRUPT_KEY, audit_key, events_key, payload_key, report_slot_key, result_key, task_key,
 };
 #[cfg(test)]
 pub(crate) use self::snapshot::{FileRow, ManifestRow};
@@ -214,12 +215,13 @@ impl State {
         self.db().get(&result_key(task))
     }
 
-    /// Returns the last report of a task's worker, if there is one.
+    /// Returns the report in a slot of a task, if there is one.
     ///
     /// # Errors
     /// The database has failed or is corrupt; stop the node.
-    pub fn report(&self, task: TaskId) -> Result<Option<ReportRow>, StoreError> {
-        let (db, key) = (self.db(), report_key(task));
+    pub fn report(&self, task: TaskId, slot: Option<u32>) -> Result<Option<ReportRow>, StoreError> {
+        let Some(key) = slot.map(|slot| report_slot_key(task, slot)) else { return Ok(None) };
+        let db = self.db();
         db.get(&key)?.map(|value| db.decode(&key, &value)).transpose()
     }
 
@@ -230,8 +232,8 @@ impl State {
     /// The database has failed; stop the node.
     pub fn events(&self, after: LogIndex, bytes_max: usize) -> Result<Vec<EventRow>, StoreError> {
         let Some(first) = after.get().checked_add(1) else { return Ok(Vec::new()) };
-        let (db, from) = (self.db(), events_key(LogIndex::new(first)));
-        let rows = db.range(&from, Direction::Forward, usize::MAX, bytes_max)?;
+        let (db, [from, to]) = (self.db(), [first, u64::MAX].map(LogIndex::new).map(events_key));
+        let rows = db.range(&from, &to, Direction::Forward, usize::MAX, bytes_max)?;
         rows.iter().map(|(key, value)| db.decode(key, value)).collect()
     }
 
@@ -241,8 +243,9 @@ impl State {
     /// The database has failed; stop the node.
     pub fn audit(&self, before: u64, limit: usize) -> Result<Vec<AuditRow>, StoreError> {
         let Some(last) = before.checked_sub(1) else { return Ok(Vec::new()) };
-        let (db, from) = (self.db(), audit_key(last));
-        let rows = db.range(&from, Direction::Reverse, limit, usize::MAX)?;
+        let db = self.db();
+        let rows =
+            db.range(&audit_key(0), &audit_key(last), Direction::Reverse, limit, usize::MAX)?;
         rows.iter().map(|(key, value)| db.decode(key, value)).collect()
     }
 

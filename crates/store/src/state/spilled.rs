@@ -1,10 +1,11 @@
 //! Reads the errors and histories that tasks have moved out of memory.
 
-use ferry_core::row::{ErrorKey, TaskRow, history_slots};
+use ferry_core::row::{ArchivedRow, ErrorKey, TaskRow, history_slots};
 use ferry_types::TaskId;
 
 use super::State;
-use super::keyspace::{error_key, history_key, task_key};
+use super::db::Db;
+use super::keyspace::{archived_key, error_key, history_key, task_key};
 use crate::StoreError;
 
 impl State {
@@ -32,11 +33,10 @@ impl State {
     /// # Errors
     /// The database has failed or is corrupt; stop the node.
     pub fn task_with_history(&self, task: TaskId) -> Result<Option<TaskRow>, StoreError> {
-        let (db, key) = (self.db(), task_key(task));
+        let db = self.db();
         let (mut parts, mut spilled) = (Vec::new(), 0);
         // The row is read last, to notice a part that was added or replaced meanwhile.
-        while let Some(value) = db.get(&key)? {
-            let mut row: TaskRow = db.decode(&key, &value)?;
+        while let Some(mut row) = task_row(&db, task)? {
             if row.spilled_histories == spilled {
                 row.history = parts.into_iter().flatten().flatten().chain(row.history).collect();
                 return Ok(Some(row));
@@ -45,5 +45,16 @@ impl State {
             parts = db.get_all(history_slots(spilled).map(|slot| history_key(task, slot)))?;
         }
         Ok(None)
+    }
+}
+
+fn task_row(db: &Db, id: TaskId) -> Result<Option<TaskRow>, StoreError> {
+    let (key, archived) = (task_key(id), archived_key(id.get()));
+    match db.get(&key)? {
+        Some(value) => db.decode(&key, &value).map(Some),
+        None => db
+            .get(&archived)?
+            .map(|it| Ok(db.decode::<ArchivedRow>(&archived, &it)?.task))
+            .transpose(),
     }
 }

@@ -52,6 +52,7 @@ impl History {
             audit: matches!(command, Command::PutApiKey(_)).then(|| Box::new(audit(index))),
             command: Some(command),
             idempotency,
+            lookup: None,
         };
         let proposals = self.proposals(index).into_iter().map(proposal);
         let limits = TableLimits {
@@ -59,6 +60,7 @@ impl History {
             finished_tasks_max: 1000,
             events_max: 50,
             table_bytes_max: 0,
+            memory_retention_ms: None,
         };
         let entry = Entry {
             at_ms: 1_000_000 + index,

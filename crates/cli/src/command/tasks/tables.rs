@@ -1,11 +1,22 @@
 //! Tables of tasks and of their histories.
 
-use ferry_api::{HistoryItem, TaskDocument, TaskState, error_summary};
+use ferry_api::{HistoryItem, ReportDocument, TaskDocument, TaskState, error_summary, error_text};
 use ferry_dashboard::timeline::due_without_timeout;
 
 use crate::document::{Document, one_line};
 use crate::output::{self, Table, cell};
 use crate::payload;
+
+pub(super) fn logs(reports: &[Document<ReportDocument>]) -> String {
+    let paragraph = |report: &Document<ReportDocument>| {
+        let progress =
+            report.progress.as_ref().map(|it| format!(", progress {it}")).unwrap_or_default();
+        let head = format!("Attempt {}, until {}{progress}", report.attempt, report.at);
+        let lines = [head].into_iter().chain(report.log.iter().map(|line| format!("  {line}")));
+        error_text(&lines.collect::<Vec<_>>().join("\n"))
+    };
+    reports.iter().map(paragraph).collect::<Vec<_>>().join("\n\n")
+}
 
 pub(super) fn history_table(events: &[Document<HistoryItem>]) -> String {
     let headings = ["TIME", "INDEX", "EVENT", "STATE", "ATTEMPT", "NODE", "WORKER", "ERROR"];

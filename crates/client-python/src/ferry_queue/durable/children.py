@@ -16,6 +16,7 @@ from ferry_queue.durable.replay import Replay
 from ferry_queue.durable.results import load
 from ferry_queue.durable.step import Step, Wake
 from ferry_queue.durable.store import Child, NewChild
+from ferry_queue.durable.sums import Batch
 from ferry_queue.errors import ChildFailed
 from ferry_queue.transport.batches import TASKS_MAX
 
@@ -25,6 +26,8 @@ NO_ROOM_MS = 1_000
 
 def digest_of_child(child: Child) -> str:
     """Returns the digest of the type and the payload."""
+    if isinstance(child, Batch):
+        return child.digest()
     return digest_of(json.loads(child._payload), f"{child.task.name}\n")
 
 
@@ -33,7 +36,7 @@ async def call(
 ) -> list[Any]:
     """Takes a `call`."""
     history = replay.history
-    if history.payloads:
+    if history.payloads and not any(isinstance(it, Batch) for it in children[:1]):
         digests = recorded_digests(replay, step, children, digests)
     places = replay.identities.place(step.id, digests)
     code = itertools.repeat(replay.identities.code())
@@ -116,7 +119,7 @@ async def start(replay: Replay, step: Step, new: Mapping[int, NewChild]) -> list
     if used + len(new) + math.ceil(len(new) / TASKS_MAX) > replay.store.records_max:
         replay.refuse(
             f"the {len(new):,} children of {step.id.name} do not fit into the "
-            f"{replay.store.records_max:,} records of a job: give each child several items"
+            f"{replay.store.records_max:,} records of a job: call them with results=False"
         )
     replay.count_effects(1)
     try:
@@ -129,6 +132,8 @@ async def start(replay: Replay, step: Step, new: Mapping[int, NewChild]) -> list
 
 def result_of(child: Child, outcome: Record) -> Any:
     """Converts the result of a child."""
+    if isinstance(child, Batch):
+        return outcome["value"]
     return load(child.task.signature().result, outcome.get("value"))
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import copy
 import math
 import uuid
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from datetime import datetime, timezone
 from functools import partial
-from typing import TYPE_CHECKING, Any, NoReturn, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, NoReturn, ParamSpec, TypeVar, overload
 from uuid import UUID
 
 from ferry_queue.durable import children as calls
@@ -21,7 +21,8 @@ from ferry_queue.durable.records import Signal, unix_ms
 from ferry_queue.durable.replay import Method, Replay
 from ferry_queue.durable.results import converter_for, converter_of
 from ferry_queue.durable.step import Scope, current_scope, running
-from ferry_queue.durable.store import Declared, Store, running_loop
+from ferry_queue.durable.store import Child, Declared, Store, running_loop
+from ferry_queue.durable.sums import Sums, batches_of, total
 from ferry_queue.options import Duration, Retry, milliseconds
 from ferry_queue.running.attempt import Attempt
 
@@ -110,23 +111,28 @@ class DurableSteps:
     def call(self, name: str, children: Step[R]) -> R: ...
     @overload
     def call(self, name: str, children: Group[R]) -> list[R]: ...
-    def call(self, name: str, children: Step[Any] | Group[Any]) -> Any:
+    @overload
+    def call(self, name: str, children: Group[Any], *, results: Literal[False]) -> Sums: ...
+    def call(self, name: str, children: Step[Any] | Group[Any], *, results: bool = True) -> Any:
         """Starts jobs, waits for all without a slot, and returns their results.
 
-        Raises ChildFailed for the first that has not succeeded.
+        Raises ChildFailed for the first that has not succeeded. With `results=False`, it returns
+        only how many have succeeded and failed, and can start millions.
         """
-        results = block(self._call(True, name, children))
-        return results if hasattr(children, "steps") else results[0]
+        return combined(children, block(self._call(True, name, children, results)), results)
 
     @overload
     async def acall(self, name: str, children: Step[R]) -> R: ...
     @overload
     async def acall(self, name: str, children: Group[R]) -> list[R]: ...
+    @overload
+    async def acall(self, name: str, children: Group[Any], *, results: Literal[False]) -> Sums: ...
     @must_await
-    async def acall(self, name: str, children: Step[Any] | Group[Any]) -> Any:
+    async def acall(
+        self, name: str, children: Step[Any] | Group[Any], *, results: bool = True
+    ) -> Any:
         """See `call`."""
-        results = await self._call(False, name, children)
-        return results if hasattr(children, "steps") else results[0]
+        return combined(children, await self._call(False, name, children, results), results)
 
     @overload
     def wait(
@@ -265,8 +271,11 @@ class DurableSteps:
         text = plain_text([it for it in values if not issubclass(type(it), DurableSteps)])
         return self._take(blocks, runs.run, name, work, text=text)
 
-    def _call(self, blocks: bool, name: str, children: Any) -> Coroutine[Any, Any, Any]:
-        steps = independent(children)
+    def _call(
+        self, blocks: bool, name: str, children: Any, results: bool
+    ) -> Coroutine[Any, Any, Any]:
+        own: Sequence[Child] = independent(children)
+        steps = own if results else list(batches_of(own))
         digests = [calls.digest_of_child(it) for it in steps]
         only = digests[0] if len(digests) == 1 else None
         return self._take(blocks, calls.call, name, steps, digests, text=only)
@@ -295,6 +304,13 @@ class DurableSteps:
         self._invocation = Invocation(self._attempt, declared, new_store)
         self._scope = self._invocation.scope
         return self._invocation.call(partial(declared.function, self, *args, **kwargs))
+
+
+def combined(children: Step[Any] | Group[Any], values: list[Any], results: bool) -> Any:
+    """Returns the result of a call."""
+    if not results:
+        return total(values)
+    return values if hasattr(children, "steps") else values[0]
 
 
 def independent(children: Step[Any] | Group[Any]) -> tuple[Step[Any], ...]:

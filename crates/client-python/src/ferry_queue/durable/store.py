@@ -14,6 +14,7 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 from ferry_queue import threads
 from ferry_queue.aio.client import Client
 from ferry_queue.durable.records import NewRecord, RecordList, StepId, unix_ms
+from ferry_queue.durable.sums import Batch
 from ferry_queue.errors import FerryError, LeaseLost, RequestRejected
 from ferry_queue.running import tracing
 from ferry_queue.running.attempt import Attempt
@@ -156,10 +157,12 @@ class ClusterStore:
         started: list[int] = []
         for queue in dict.fromkeys(it.step.task.queue for it in children.values()):
             left = [at for at, it in children.items() if it.step.task.queue == queue]
-            for batch in batches([NewTask(queue, children[at].step.encode()) for at in left]):
+            tasks = (NewTask(queue, children[at].step.encode()) for at in tuple(left))
+            summed = {"summed": True} if isinstance(children[left[0]].step, Batch) else {}
+            for batch in ([it] for it in tasks) if summed else batches(list(tasks)):
                 positions, left = left[: len(batch)], left[len(batch) :]
                 fields = children_fields(call, {at: children[at] for at in positions})
-                head = encode({**fields, "queue": queue})
+                head = encode({**fields, **summed, "queue": queue})
                 body = b'%s,"tasks":[%s]}' % (head[:-1], b",".join(it.content for it in batch))
                 request = Request.write("POST", "leases", self._lease, "children", body=body)
                 name = children[positions[0]].step.task.name
@@ -252,6 +255,8 @@ def children_fields(call: StepId, children: Mapping[int, NewChild]) -> dict[str,
     for step, digest, code in children.values():
         value["code"] = code
         value["digests"].append(digest)
+        if isinstance(step, Batch):
+            continue
         # A digest of the values before an encryption would expose short secrets.
         if step.task.step(*step.args, **step.kwargs)._payload != step._payload:
             value.setdefault("payloads", {})[digest] = json.loads(step._payload)

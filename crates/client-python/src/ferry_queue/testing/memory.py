@@ -12,6 +12,7 @@ from typing import Any, NoReturn, TypeVar
 from ferry_queue.durable.records import NewRecord, RecordList, StepId
 from ferry_queue.durable.step import Wake
 from ferry_queue.durable.store import Append, NewChild, children_fields
+from ferry_queue.durable.sums import Batch, Sums
 from ferry_queue.running.attempt import Attempt
 from ferry_queue.running.outcome import Outcome
 from ferry_queue.transport.cluster import Operation, drive
@@ -36,6 +37,8 @@ class Memory:
         self._on_ready = on_ready
         self._waiting: dict[str, tuple[Task, Wake]] = {}
         self._parents: dict[str, tuple[Task, int]] = {}
+        # By parent and number of a batch.
+        self._sums: dict[tuple[str, int], Counter[str]] = {}
 
     def store(self, attempt: Attempt) -> MemoryStore:
         """Returns the store for a pass."""
@@ -55,14 +58,23 @@ class Memory:
         self.counts[parent["id"], "child"] += len(children)
         self.append(parent, kind="children", child=first, **children_fields(call, children))
         for number, (step, *_) in enumerate(children.values(), first):
-            child = self.enqueue(step, step.encode(), parent=parent["id"])
-            self._parents[child["id"]] = parent, number
+            if isinstance(step, Batch):
+                self._sums[parent["id"], number] = Counter(left=len(step.steps))
+            for each in step.steps if isinstance(step, Batch) else [step]:
+                child = self.enqueue(each, each.encode(), parent=parent["id"])
+                self._parents[child["id"]] = parent, number
 
     def ended(self, task: Task) -> None:
         """Gives the outcome of a child to its parent."""
         self._waiting.pop(task["id"], None)
         if task["id"] in self._parents:
             parent, number = self._parents.pop(task["id"])
+            if sums := self._sums.get((parent["id"], number)):
+                sums.update({"left": -1, "succeeded" if task["state"] == "succeeded" else "failed": 1})
+                if sums["left"]:
+                    return
+                result = {name: sums[name] for name in Sums._fields}
+                task = {"id": task["id"], "state": "succeeded", "result": result}
             end = {"value": task.get("result"), "error": task.get("last_error", "")}
             self.append(
                 parent, kind="outcome", child=number, task=task["id"], state=task["state"], **end

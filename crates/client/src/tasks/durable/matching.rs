@@ -1,7 +1,7 @@
 //! Finds the recorded children of a call by their types and inputs.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use ferry_types::TaskId;
 use ferry_types::limits::{RECORDS_MAX, TASKS_PER_REQUEST_MAX};
@@ -22,9 +22,14 @@ pub(super) static CODE: LazyLock<Option<String>> = LazyLock::new(|| {
     Some(digest(&format!("{} {:?}", file.len(), file.modified().ok()?)))
 });
 
+/// Size of the inputs of the tasks that count as one child.
+const SUMMED_BYTES_MAX: usize = 1 << 20;
+
 #[derive(Clone, Debug)]
 pub(super) struct Member {
-    pub(super) step: Step<()>,
+    /// One step, unless they are summed.
+    pub(super) steps: Arc<[Step<()>]>,
+    pub(super) is_summed: bool,
     pub(super) digest: String,
     /// The position in the records, which stays if the function reorders its group.
     pub(super) position: usize,
@@ -50,15 +55,35 @@ pub(super) enum Start {
 }
 
 impl Call {
-    pub(super) fn new<O>(steps: Vec<Step<O>>) -> Self {
-        let members = steps.into_iter().map(|step| {
-            let payload = if let Input::Own(Ok(json)) = &step.call.input { json.get() } else { "" };
-            let payload =
-                serde_json::from_str(payload).map_or_else(|_| payload.into(), sorted_json);
-            let digest = digest(&format!("{}\n{payload}", step.call.name));
-            Member { step: step.untyped(), digest, position: 0 }
-        });
-        Self { members: members.collect(), ..Self::default() }
+    pub(super) fn new(mut steps: Vec<Step<()>>, is_summed: bool) -> Self {
+        fn input(step: &Step<()>) -> &str {
+            if let Input::Own(Ok(json)) = &step.call.input { json.get() } else { "" }
+        }
+        let text = |step: &Step<()>| {
+            let payload = serde_json::from_str(input(step));
+            format!(
+                "{}\n{}",
+                step.call.name,
+                payload.map_or_else(|_| input(step).into(), sorted_json)
+            )
+        };
+        if is_summed {
+            steps.sort_by(|one, other| one.call.name.cmp(&other.call.name));
+        }
+        let (mut members, mut rest) = (Vec::new(), steps.into_iter().peekable());
+        while let Some(first) = rest.next() {
+            let (mut bytes, name) = (input(&first).len(), first.call.name.clone());
+            let mut fits = |step: &Step<()>| {
+                bytes += input(step).len();
+                is_summed && step.call.name == name && bytes <= SUMMED_BYTES_MAX
+            };
+            let others = std::iter::from_fn(|| rest.next_if(&mut fits));
+            let steps: Arc<[_]> =
+                [first].into_iter().chain(others).take(TASKS_PER_REQUEST_MAX).collect();
+            let digest = digest(&steps.iter().map(text).collect::<Vec<_>>().join("\n"));
+            members.push(Member { steps, is_summed, digest, position: 0 });
+        }
+        Self { members, ..Self::default() }
     }
 
     pub(super) fn assess(&mut self, id: &StepId, history: &History) -> Result<Phase, TaskError> {

@@ -11,6 +11,7 @@ use ferry_types::limits::RECORDS_MAX;
 use ferry_types::{IdempotencyKey, TaskId, Timestamp};
 use serde_json::json;
 
+use super::Sums;
 use super::history::{REVIVED, stored};
 use super::recorder::unrecordable;
 use crate::tasks::capture::{Records, insert};
@@ -23,6 +24,8 @@ pub(in crate::tasks) struct Memory {
     records: BTreeMap<TaskId, Vec<RecordDocument>>,
     /// The number of each child among those of its parent.
     numbers: BTreeMap<TaskId, u32>,
+    /// By parent and number, the summed children that have not ended, and the sums of the others.
+    sums: BTreeMap<(TaskId, u32), (usize, Sums)>,
     signal_keys: BTreeMap<String, TaskId>,
     pub(in crate::tasks) now: Timestamp,
 }
@@ -64,8 +67,22 @@ impl Memory {
     }
 
     /// Reports the end of a job to its parent, if it has one.
-    pub(in crate::tasks) fn report(&mut self, job: TaskDocument) {
+    pub(in crate::tasks) fn report(&mut self, mut job: TaskDocument) {
         let Some((parent, number)) = job.parent.zip(self.numbers.remove(&job.id)) else { return };
+        if let Some((left, sums)) = self.sums.get_mut(&(parent, number)) {
+            *if job.state == TaskState::Succeeded {
+                &mut sums.succeeded
+            } else {
+                &mut sums.failed
+            } += 1;
+            *left -= 1;
+            if *left > 0 {
+                return;
+            }
+            (job.state, job.result, job.last_error) =
+                (TaskState::Succeeded, Some(client::json(sums)), None);
+            job.id = TaskId::new(0);
+        }
         self.push(parent, RecordKind::Outcome, |it| {
             (it.child, it.task, it.state) = (Some(number), Some(job.id), Some(job.state));
             (it.value, it.error) = (job.result, job.last_error);
@@ -155,6 +172,7 @@ impl Records {
     pub(in crate::tasks) fn start_over(&self, task: TaskId, request: StartOver) {
         let (mut tasks, mut memory) = (lock(&self.tasks), lock(&self.memory));
         memory.numbers.retain(|child, _| tasks[child].parent != Some(task));
+        memory.sums.retain(|(parent, _), _| *parent != task);
         let records = memory.records.remove(&task).unwrap_or_default();
         let signals = records.into_iter().filter(|it| it.kind == RecordKind::Signal).zip(0..);
         let unused = signals.filter(|it| !request.taken.contains(&it.1)).map(|it| it.0);
@@ -168,15 +186,19 @@ impl Records {
     pub(super) fn adopt(&self, parent: TaskId, request: ChildrenRequest) -> Result<(), TaskError> {
         let (mut tasks, mut memory) = (lock(&self.tasks), lock(&self.memory));
         memory.check_room(parent)?;
-        let first = memory.next_child(parent);
+        let (first, summed) = (memory.next_child(parent), request.summed);
+        memory
+            .sums
+            .extend(summed.then(|| ((parent, first), (request.tasks.len(), Sums::default()))));
         memory.push(parent, RecordKind::Children, |it| {
             (it.name, it.occurrence, it.value) = (request.name, request.occurrence, request.value);
-            (it.child, it.count) = (Some(first), Some(request.tasks.len() as u32));
+            (it.child, it.count) =
+                (Some(first), Some(if summed { 1 } else { request.tasks.len() as u32 }));
         });
         for (task, number) in request.tasks.into_iter().zip(first..) {
             let child = insert(&mut tasks, &request.queue, task);
             child.parent = Some(parent);
-            memory.numbers.insert(child.id, number);
+            memory.numbers.insert(child.id, if summed { first } else { number });
         }
         Ok(())
     }

@@ -41,7 +41,7 @@ use crate::unset::parse_value;
 use crate::worker::bounded_millis;
 use step::Demand;
 
-pub use children::Children;
+pub use children::{Children, Sums};
 pub(super) use driver::call_with_steps;
 pub use errors::{ChildFailed, RunFailed};
 pub use lives::RecordedRun;

@@ -54,6 +54,9 @@ pub struct Record {
     /// True if it counts towards the limits for notes.
     #[prost(bool, tag = "14")]
     pub is_note: bool,
+    /// If not 0, this number of tasks counts as one child, whose result is their sums.
+    #[prost(uint32, tag = "15")]
+    pub summed: u32,
 }
 
 /// The meanings of records.
@@ -151,7 +154,7 @@ pub struct StartChildren {
     /// Fencing token of its lease.
     #[prost(uint64, tag = "2")]
     pub token: u64,
-    /// Name, occurrence and value of the record.
+    /// Name, occurrence, value and `summed` of the record.
     #[prost(message, required, tag = "3")]
     pub record: Record,
     /// The children. Their dependencies are ignored, and a taken unique key rejects the command.

@@ -4,6 +4,7 @@ use std::mem::{replace, take};
 use bytes::Bytes;
 use ferry_types::TaskId;
 
+use super::archiving::ArchiveChanges;
 use super::records::RecordChanges;
 use super::spill::RemovedRows;
 use crate::machine::Machine;
@@ -23,8 +24,10 @@ pub(crate) struct ChangeSet {
     /// A later payload of a task replaces an earlier one.
     pub(crate) payloads: Vec<(TaskId, Bytes)>,
     pub(crate) results: Vec<(TaskId, Bytes)>,
-    /// New reports, or `None` if the task was removed. The last one of a task counts.
-    pub(crate) reports: Vec<(TaskId, Option<ReportRow>)>,
+    /// New reports by task and slot, or `None` if the task was removed. The last one of a slot counts.
+    pub(crate) reports: Vec<((TaskId, u32), Option<ReportRow>)>,
+    /// No transaction changes the archive.
+    pub(crate) archive: ArchiveChanges,
     /// May contain duplicates.
     pub(crate) idempotency: Vec<u64>,
     pub(crate) limits: BTreeSet<Box<str>>,
@@ -79,7 +82,7 @@ pub(crate) struct Savepoint {
     completed_tasks: usize,
     failed_attempts: usize,
     removed_runs: usize,
-    records: [usize; 3],
+    records: [usize; 4],
 }
 
 pub(crate) struct StoredChanges {
@@ -165,6 +168,9 @@ impl ChangeSet {
         let (mut wakeups, mut deleted) = (BTreeMap::<u32, u64>::new(), Vec::new());
         for id in self.tasks {
             let Some(task) = machine.tasks.get(id) else {
+                if self.archive.added.contains_key(&id) {
+                    continue;
+                }
                 deleted.push(id);
                 changes.push(if machine.tasks.shares_payload(id) {
                     Change::DeleteTaskButPayload(id)
@@ -181,9 +187,6 @@ impl ChangeSet {
             let spills = task.must_spill() && machine.has(Feature::Spilling);
             let task = if spills { machine.spill(id, &mut changes) } else { task };
             changes.push(Change::PutTask(task.to_row(id)));
-            if task.has_needless_history() {
-                machine.tasks.drop_history(id);
-            }
         }
         for (number, tasks) in self.wakeups_by_queue {
             *wakeups.entry(number).or_default() += tasks;
@@ -201,9 +204,9 @@ impl ChangeSet {
         let results = self.results.into_iter().filter(exists);
         changes.extend(results.map(|(id, result)| Change::PutResult(id, result)));
         let reports: BTreeMap<_, _> = self.reports.into_iter().collect();
-        changes.extend(reports.into_iter().map(|(id, row)| match row {
+        changes.extend(reports.into_iter().map(|((id, slot), row)| match row {
             Some(row) => Change::PutReport(row),
-            None => Change::DeleteReport(id),
+            None => Change::DeleteReport(id, slot),
         }));
         self.idempotency.sort_unstable();
         self.idempotency.dedup();
@@ -265,12 +268,14 @@ impl ChangeSet {
                 None => Change::DeleteFailure(queue, slot),
             }
         }));
+        let exists = |id| machine.tasks.get(id).is_some() || self.archive.added.contains_key(&id);
         if let Some(records) = self.records {
-            records.store(machine, &mut changes);
+            records.store(machine, exists, &mut changes);
         }
         if let Some(removed) = self.removed_rows {
-            removed.store(machine, &mut changes);
+            removed.store(machine, exists, &mut changes);
         }
+        self.archive.store(machine, &mut changes);
         StoredChanges { rows: changes, wakeups }
     }
 }

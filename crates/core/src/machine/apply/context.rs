@@ -215,24 +215,8 @@ impl<'a> ApplyContext<'a> {
         self.record_event(task_event(id, EventName::Removed, &task));
         self.note_finished_dependency(id, has_failed(&task));
         self.note_capacity(ended_session);
-        self.changes.tasks.push(id);
-        // The last reader of a payload deletes it.
-        self.changes
-            .tasks
-            .extend(task.payload_owner().filter(|owner| self.machine.tasks.get(*owner).is_none()));
-        if let Some(owner) = task.records_owner() {
-            self.note_removed_reader(owner);
-        }
-        self.remove_spilled_rows(id, &task);
-        if task.has_report {
-            self.changes.reports.push((id, None));
-        }
-        if task.durable().is_some() {
-            self.note_removal(Ending::of(id, &task));
-        }
-        if let Some(output) = task.output() {
-            self.leave_output(id, output);
-        }
+        self.stop_sharing(&task);
+        self.delete_contents(id, &task);
         self.remove_from_workflow(&task);
         self.note_removed_run(id, &task);
         self.changes.add_wakeups(&self.machine.queues, &task, &transition);
@@ -245,5 +229,30 @@ impl<'a> ApplyContext<'a> {
             self.changes.queues.insert(queue);
         }
         task
+    }
+
+    /// Ends the use that a failure task has made of the rows of its cause. The last reader deletes them.
+    pub(super) fn stop_sharing(&mut self, task: &Task) {
+        if let Some(owner) = task.records_owner() {
+            self.note_removed_reader(owner);
+        }
+        if task.failed().is_some_and(|it| !it.is_archived) {
+            let owner = task.payload_owner().filter(|it| self.machine.tasks.get(*it).is_none());
+            self.changes.tasks.extend(owner);
+            self.remove_shared_error(task);
+        }
+    }
+
+    /// Deletes the rows of a task that is neither in memory nor in the archive any more.
+    pub(crate) fn delete_contents(&mut self, id: TaskId, task: &Task) {
+        self.changes.tasks.push(id);
+        self.remove_spilled_rows(id, task);
+        self.changes.reports.extend(task.reports().slots().map(|slot| ((id, slot), None)));
+        if task.durable().is_some() {
+            self.note_removal(Ending::of(id, task));
+        }
+        if let Some(output) = task.output() {
+            self.leave_output(id, output);
+        }
     }
 }

@@ -19,6 +19,7 @@ use crate::command::NewTask;
 use crate::event::EventName;
 use crate::machine::task::{Task, TaskState};
 use crate::rejection::TaskNotFound;
+use crate::row::WorkflowRow;
 use crate::{Feature, StateName};
 
 /// Result of looking up the dependencies of a new task.
@@ -149,16 +150,15 @@ impl ApplyContext<'_> {
         waits.len() > DEPENDENCIES_MAX && self.machine.has(Feature::BoundedWork)
     }
 
-    /// Removes a deleted task from its workflow. Also removes the workflow if this was its last
-    /// task.
-    pub(crate) fn remove_from_workflow(&mut self, task: &Task) {
-        let Some(first) = task.workflow() else { return };
+    /// Removes a task that has left the memory from its workflow. Also removes and returns the workflow
+    /// if this was its last task.
+    pub(crate) fn remove_from_workflow(&mut self, task: &Task) -> Option<WorkflowRow> {
+        let first = task.workflow()?;
         self.save_workflow(first);
-        self.machine.tasks.workflows.record_removal(first, task);
-        if self.machine.tasks.workflows.is_empty(first) {
-            self.machine.tasks.workflows.remove(first);
-        }
         self.changes.workflows.insert(first);
+        let workflows = &mut self.machine.tasks.workflows;
+        workflows.record_removal(first, task);
+        workflows.is_empty(first).then(|| workflows.remove(first))?
     }
 }
 

@@ -1,5 +1,6 @@
 //! Keeps tables within their limits (I8).
 
+use ferry_types::TaskId;
 use ferry_types::limits::{EVICTIONS_PER_INSERT_MAX, WORK_STEPS_MAX};
 
 use super::context::ApplyContext;
@@ -25,12 +26,19 @@ impl ApplyContext<'_> {
         if !self.machine.has(Feature::KeptUniqueKeys) {
             self.evict_replies(Namespace::UniqueKeys);
         }
+        if self.memory_retention_ms().is_none() {
+            self.shrink_finished(Self::remove_task);
+        }
+    }
+
+    /// Passes the oldest tasks of the queues that have the most to `remove`, while the table is too large.
+    pub(super) fn shrink_finished(&mut self, remove: fn(&mut Self, TaskId)) {
         let (max, bytes_max) = (self.limits.finished_tasks_max, self.limits.table_bytes());
         loop {
             let finished = self.machine.tasks.finished();
             let (excess, owners) =
                 (finished.excess(max, bytes_max, ROWS_MAX, |_| 1), finished.owners());
-            if !self.remove_all(excess, owners, |context, (_, id)| context.remove_task(id)) {
+            if !self.remove_all(excess, owners, |context, (_, id)| remove(context, id)) {
                 break;
             }
         }

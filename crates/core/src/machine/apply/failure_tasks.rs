@@ -113,6 +113,7 @@ impl ApplyContext<'_> {
             error_key: failed.spilled_error().map(|error| error.key(failed_id.get())),
             task_type: failed.task_type().map(Into::into),
             shares_payload: payload.is_none(),
+            is_archived: false,
         });
         let id = self.machine.next_task();
         match payload {

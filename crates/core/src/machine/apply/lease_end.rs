@@ -68,6 +68,8 @@ impl ApplyContext<'_> {
         // A pass that is cut short may have acted on an outcome without recording that.
         let may_have_acted =
             counts_as != CountsAs::Nothing && self.machine.has(Feature::RetiredChildren);
+        let keeps_report =
+            counts_as != CountsAs::Nothing && self.machine.has(Feature::AttemptReports);
         let index = self.index.get();
         let keeps_key = rule.keeps_key && !is_dead && self.machine.has(Feature::HeldKeys);
         let ends_ttl = self.machine.has(Feature::Outages);
@@ -86,6 +88,9 @@ impl ApplyContext<'_> {
             }
             if may_have_acted && task.durable().is_some_and(|it| it.children > 0) {
                 task.durable_mut().step_index = index;
+            }
+            if keeps_report {
+                task.keep_report();
             }
             if keeps_token {
                 task.keep_token();

@@ -4,6 +4,7 @@
 //! it. It also updates the indexes, events, undo log and wake-ups, so that no caller can forget
 //! them. At the end of the entry, it returns the rows to store and the effects for the leader.
 
+mod archiving;
 mod cached_reply;
 mod change_set;
 mod context;

@@ -22,27 +22,37 @@ pub(super) struct RemovedRows {
 }
 
 impl RemovedRows {
-    pub(super) fn store(self, machine: &Machine, rows: &mut Vec<Change>) {
-        let is_gone = |id| machine.tasks.get(id).is_none();
-        let errors = self.errors.into_iter().filter(|key| is_gone(TaskId::new(key.task)));
+    pub(super) fn store(
+        self,
+        machine: &Machine,
+        exists: impl Fn(TaskId) -> bool,
+        rows: &mut Vec<Change>,
+    ) {
+        let errors = self.errors.into_iter().filter(|key| !exists(TaskId::new(key.task)));
         rows.extend(
             errors.filter(|key| !machine.tasks.shares_error(*key)).map(Change::DeleteError),
         );
-        let histories = self.histories.into_iter().filter(|(id, _)| is_gone(*id));
+        let histories = self.histories.into_iter().filter(|(id, _)| !exists(*id));
         rows.extend(histories.map(|(id, slot)| Change::DeleteHistory(id, slot)));
     }
 }
 
 impl ApplyContext<'_> {
     pub(super) fn remove_spilled_rows(&mut self, id: TaskId, task: &Task) {
-        let (spilled, shared) = (task.spilled(), task.shared_error());
-        if spilled.is_empty() && shared.is_none() {
+        let spilled = task.spilled();
+        if spilled.is_empty() && task.shared_error().is_none() {
             return;
         }
         let removed = self.changes.removed_rows.get_or_insert_default();
-        removed.errors.extend(spilled.errors(id).chain(shared));
+        removed.errors.extend(spilled.errors(id));
         removed.histories.extend(spilled.history_slots().map(|slot| (id, slot)));
         self.work.add(TASK_STEPS * (1 + spilled.history_slots().count() as u64));
+    }
+
+    pub(super) fn remove_shared_error(&mut self, task: &Task) {
+        if let Some(key) = task.shared_error() {
+            self.changes.removed_rows.get_or_insert_default().errors.insert(key);
+        }
     }
 }
 

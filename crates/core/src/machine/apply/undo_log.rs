@@ -94,7 +94,7 @@ impl ApplyContext<'_> {
         }
         let is_new = |(first, row): (TaskId, Option<WorkflowRow>)| row.is_none().then_some(first);
         let new_workflows = undo_log.workflows.into_iter().filter_map(is_new);
-        new_workflows.for_each(|first| tasks.workflows.remove(first));
+        new_workflows.for_each(|first| _ = tasks.workflows.remove(first));
         self.events.truncate(undo_log.events, &undo_log.new_queues);
         undo_log.new_queues.into_iter().for_each(|number| queues.delete(number));
         // A transaction only adds to this table.

@@ -46,7 +46,7 @@ impl Work {
     }
 
     /// Counts a change of a task with this footprint.
-    pub(super) fn add_task(&mut self, id: TaskId, bytes: u64) {
+    pub(crate) fn add_task(&mut self, id: TaskId, bytes: u64) {
         self.add(TASK_STEPS);
         let is_copied = bytes <= UNCOPIED_BYTES || self.copied.insert(id);
         self.add_bytes(if is_copied { bytes } else { UNCOPIED_BYTES });

@@ -40,11 +40,6 @@ impl TaskPages {
         page.ids.contains(id).then(|| TaskMut { page, id, position })
     }
 
-    pub(crate) fn drop_history(&mut self, id: TaskId) {
-        let page = self.pages.get_mut(Bitmap64::number(id)).expect("the task exists");
-        page.tasks[page.ids.rank(id)].drop_history();
-    }
-
     /// Returns the ids of a block whose tasks are in one of these states.
     pub(crate) fn block(&self, number: u64, states: &[StateName]) -> Bitmap64 {
         self.pages.get(number).map_or_else(Bitmap64::default, |page| page.states.find(states))

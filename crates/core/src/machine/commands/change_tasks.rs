@@ -29,7 +29,8 @@ impl ApplyContext<'_> {
     /// Retried tasks keep their old positions (I6). If a queue has no space for them, the operation
     /// ends (I7), but a move back skips them. If no task fits, the command is rejected.
     pub(crate) fn change_tasks(&mut self, command: &ChangeTasks) -> Result<Swept, Rejection> {
-        if let Some(plan) = &command.plan {
+        if let Some(plan) = command.plan.as_ref().filter(|_| command.action() != TaskAction::Delete)
+        {
             return self.execute_plan(command, plan);
         }
         match command.per_second.filter(|_| command.action() == TaskAction::Move) {
@@ -45,8 +46,14 @@ impl ApplyContext<'_> {
         pause_at: u64,
     ) -> Result<Swept, Rejection> {
         let mut progress = Progress::new(self.machine, command);
+        if command.plan.is_none() && self.machine.needs_plan(command) {
+            // The leader sees that when it repeats the step.
+            let after = progress.sweep.after;
+            return Ok(progress.into_reply(Some(after)));
+        }
+        let until = command.plan.as_ref().and_then(|plan| plan.next);
         let Found { ids, next, examined } =
-            self.machine.find_changeable(command, progress.sweep)?;
+            self.machine.find_changeable(command, progress.sweep, until)?;
         self.work.add(examined);
         self.begin_part();
         let skips_full = self.machine.skips_full_queues(command);
@@ -164,6 +171,15 @@ impl ApplyContext<'_> {
 }
 
 impl Machine {
+    /// Returns true for a deletion of several tasks, some of which may be archived.
+    pub fn needs_plan(&self, command: &ChangeTasks) -> bool {
+        let from = Progress::new(self, command).sweep;
+        let range = [from.after, from.before.saturating_sub(1)].map(|id| Some(TaskId::new(id)));
+        command.action() == TaskAction::Delete
+            && command.only_task().is_none()
+            && self.archive_search(&command.filter, Direction::Ascending, range, |_| true).is_some()
+    }
+
     /// Returns true for a move back, whose tasks can have many targets.
     fn skips_full_queues(&self, command: &ChangeTasks) -> bool {
         command.action() == TaskAction::Move
@@ -197,7 +213,13 @@ impl Machine {
         }
     }
 
-    fn find_changeable(&self, command: &ChangeTasks, from: Sweep) -> Result<Found, Rejection> {
+    /// The search ends at the task `until`, at the latest.
+    fn find_changeable(
+        &self,
+        command: &ChangeTasks,
+        from: Sweep,
+        until: Option<u64>,
+    ) -> Result<Found, Rejection> {
         let changeable = self.changeable_states(command);
         let skips_all =
             command.filter.state.is_some() && !changeable.contains(&command.filter.state());
@@ -236,7 +258,8 @@ impl Machine {
             id.get() < from.before && is_changeable(id, task) && has_error(id, task)
         };
         let mut found = self.search(&search, is_wanted)?;
-        if let Some(until) = matches.and_then(|matches| matches.until).map(TaskId::new) {
+        let ends = until.into_iter().chain(matches.and_then(|matches| matches.until));
+        if let Some(until) = ends.min().map(TaskId::new) {
             found.ids.retain(|id| *id <= until);
             found.next = Some(found.next.map_or(until, |next| next.min(until)));
         }

@@ -3,6 +3,7 @@
 //! [`Machine::apply`] is the entry point: it processes deadlines first, then each proposal.
 
 mod api_key;
+mod archive;
 mod assign;
 mod borrowing;
 mod change_tasks;
@@ -77,7 +78,9 @@ impl Machine {
         let end = context.begin_part();
         let propose = |proposal| match context.steps() < end {
             true => context.propose(proposal),
-            false => Outcome { result: Err(Rejection::Deferred(Deferred {})), replayed: false },
+            false => {
+                Outcome { result: Err(Rejection::Deferred(Deferred::default())), replayed: false }
+            }
         };
         let outcomes = entry.proposals.into_iter().map(propose).collect();
         context.work_after_commands();
@@ -121,15 +124,19 @@ impl ApplyContext<'_> {
         let command = proposal.command.expect("`Entry::read` rejects proposals without a command");
         self.work.add(TASK_STEPS);
         self.begin_part();
+        let Proposal { audit, lookup, .. } = proposal;
+        let run = |context: &mut Self| {
+            context.with_archived(command, lookup, |context, it| context.run_audited(it, audit))
+        };
         let Some(idempotency) = proposal.idempotency else {
-            return Outcome { result: self.run_audited(command, proposal.audit), replayed: false };
+            return Outcome { result: run(self), replayed: false };
         };
         if let Some(cached) = self.cached_reply(&idempotency) {
             let replayed = cached.is_ok();
             return Outcome { result: cached, replayed };
         }
         let result = self.require_predecessors(&idempotency);
-        let result = result.and_then(|()| self.run_audited(command, proposal.audit));
+        let result = result.and_then(|()| run(self));
         if let Ok(reply) = &result {
             self.cache_reply(idempotency, reply);
         }
@@ -193,6 +200,9 @@ impl ApplyContext<'_> {
             Command::RetryFrom(retry) => self.retry_from(&retry).map(task_changed),
             Command::StartOver(start) => self.start_over(*start).map(Reply::Settled),
             Command::Import(import) => self.import(import).map(Reply::Enqueued),
+            Command::DropArchived(drop) => {
+                Ok(Reply::TasksChanged(Box::new(self.drop_archived(*drop))))
+            }
             Command::RecordBackup(backup) => Ok(Reply::ChangeRecorded(self.record_backup(backup))),
             Command::RecordBorrowing(record) => {
                 Ok(Reply::ChangeRecorded(self.record_borrowing(record)))

@@ -26,11 +26,12 @@ enum Pending {
     /// The options and queues of the tasks that the entry has changed.
     Declarations,
     ReleasedLocks,
+    Archiving,
 }
 
 impl Pending {
     /// In the order of an entry, whose commands follow the first. The order is part of the format.
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 15] = [
         Self::Deadlines,
         Self::PacedMove,
         Self::NumberedReplies,
@@ -45,6 +46,7 @@ impl Pending {
         Self::FailureTasks,
         Self::Declarations,
         Self::ReleasedLocks,
+        Self::Archiving,
     ];
 
     /// Returns the time at which an idle leader must write an entry for this work.
@@ -72,7 +74,7 @@ impl Pending {
             Self::FailureTasks => now_if(tasks.wards().next_free().is_some()),
             Self::ReleasedLocks => now_if(queues.locks.has_released()),
             // These depend on the content of an entry.
-            Self::NumberedReplies | Self::Evictions | Self::Declarations => None,
+            Self::NumberedReplies | Self::Evictions | Self::Declarations | Self::Archiving => None,
         }
     }
 
@@ -90,6 +92,7 @@ impl Pending {
             Self::KeyRules => context.update_all_keys(),
             Self::KeyRates => context.update_key_rates(),
             Self::DeletedBuckets => context.remove_deleted_buckets(),
+            Self::Archiving => context.archive_finished(),
             Self::Evictions => context.evict(),
             Self::Declarations => context.update_changed_tasks(),
             Self::Retimings => context.continue_retimings(),

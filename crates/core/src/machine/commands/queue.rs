@@ -49,7 +49,7 @@ impl ApplyContext<'_> {
             [ttl_ms, queue.settings.ttl_ms].into_iter().chain(unfinished.map(|it| it.up_to_ms));
         let up_to_ms = known.try_fold(0, |longest, ms| Some(ms?.max(longest)));
         if delay.is_some() && queue.changes_delays {
-            return Err(Rejection::Deferred(Deferred {}));
+            return Err(Rejection::Deferred(Deferred::default()));
         }
         if changes_key_rules(&queue.settings, &settings) {
             if queue.ready_index.key_groups.len() > KEYS_SETTLED_MAX {
@@ -57,7 +57,7 @@ impl ApplyContext<'_> {
                 return Err(Rejection::TooManyKeys(TooManyKeys { queue: name, limit }));
             }
             if !self.update_keys(number) {
-                return Err(Rejection::Deferred(Deferred {}));
+                return Err(Rejection::Deferred(Deferred::default()));
             }
         }
         self.change_settings(number, settings);
@@ -150,7 +150,7 @@ impl ApplyContext<'_> {
         Some(Box::new(QueueStatus {
             settings: queue.settings.clone(),
             paused: queue.paused,
-            counts: queue.counts(),
+            counts: self.machine.all_counts(number, queue),
             bytes: self.machine.bytes(queue.size()),
             oldest_ready_age_ms: oldest_ready
                 .map(|task| u64::try_from(age(task)).unwrap_or(u64::MAX)),
@@ -173,7 +173,7 @@ impl ApplyContext<'_> {
         else {
             return Err(Rejection::QueueNotFound(QueueNotFound { queue: name.clone() }));
         };
-        let counts = queue.counts();
+        let counts = self.machine.all_counts(number, queue);
         if !force && counts.unfinished() + counts.dead > 0 {
             return Err(Rejection::QueueNotEmpty(QueueNotEmpty { queue: name.clone(), counts }));
         }

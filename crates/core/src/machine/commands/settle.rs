@@ -78,7 +78,7 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Replaces the report of a task, unless the lease is invalid. The settlement that follows
+    /// Replaces the report of an attempt, unless the lease is invalid. The settlement that follows
     /// stores the task itself.
     fn store_report(&mut self, lease: LeaseId, action: &Action, mut report: Report) {
         let has_only_output = report.has_only_output();
@@ -94,8 +94,10 @@ impl ApplyContext<'_> {
         let Some(task) = self.machine.held_task(lease).ok().or_else(late) else { return };
         let (task, attempt) = (lease.task.get(), task.attempt);
         let at_ms = self.machine.now().as_millis();
-        self.changes.reports.push((lease.task, Some(ReportRow { task, attempt, at_ms, report })));
-        self.machine.tasks.set_reported(lease.task);
+        let Machine { tasks, queues, .. } = &mut *self.machine;
+        let (slot, ..) = tasks.change(lease.task, queues, Task::begin_report);
+        let row = ReportRow { task, attempt, at_ms, report, slot };
+        self.changes.reports.push(((lease.task, slot), Some(row)));
     }
 
     /// Extends or ends the lease of a cancelled task. The rejection, or the state in the reply to an

@@ -83,7 +83,7 @@ impl ApplyContext<'_> {
         let queue = task.queue;
         self.require_room_to_return(queue, 1, Size::of(task))?;
         if !self.resolve_dependents(id, &mut DUE_PER_ENTRY_MAX.clone()) {
-            return Err(Rejection::Deferred(Deferred {}));
+            return Err(Rejection::Deferred(Deferred::default()));
         }
         if discards {
             self.discard_records(id);

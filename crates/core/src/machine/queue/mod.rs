@@ -58,6 +58,8 @@ pub(crate) struct Queue {
     pub(crate) name: QueueName,
     pub(crate) settings: QueueSettings,
     pub(crate) paused: bool,
+    /// See [`QueueRow`](crate::row::QueueRow).
+    pub(crate) complete_since_ms: u64,
     counts: StateCounts,
     /// Total size of the unfinished tasks.
     size: Size,
@@ -91,6 +93,7 @@ impl Queue {
             name,
             settings,
             paused: false,
+            complete_since_ms: 0,
             counts: StateCounts::default(),
             size: Size::default(),
             ready_payloads: PayloadSizes::default(),
@@ -112,6 +115,7 @@ impl Queue {
         let mut copy = Self::new(self.name.clone(), self.settings.clone());
         (copy.paused, copy.bucket) = (self.paused, self.bucket);
         (copy.keyless_turn, copy.changes_delays) = (self.keyless_turn, self.changes_delays);
+        copy.complete_since_ms = self.complete_since_ms;
         copy.places.clone_from(&self.places);
         copy.old_key_rules.clone_from(&self.old_key_rules);
         for (key, group) in &self.ready_index.key_groups {

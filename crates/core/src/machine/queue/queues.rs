@@ -204,6 +204,7 @@ impl Queues {
             settings: queue.settings.clone(),
             deleted,
             paused: queue.paused,
+            complete_since_ms: queue.complete_since_ms,
             full_at_ns: queue.bucket.to_row(),
             keyless_turn: queue.keyless_turn,
             places: queue.places.clone(),

@@ -7,7 +7,7 @@ use crate::row::{LeaderRow, LeadersRow};
 
 /// Leaders by the index of their first log entry. Events need not store their leader, because it
 /// follows from their index.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Leaders(BTreeMap<u64, LeaderRow>);
 
 impl Leaders {

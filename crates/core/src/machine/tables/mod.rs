@@ -1,6 +1,7 @@
 //! Tables of the state machine, each with its indexes.
 
 mod api_keys;
+mod archive;
 mod attributes;
 mod audit_log;
 mod copies;
@@ -18,6 +19,7 @@ mod wards;
 mod workflows;
 
 pub(crate) use api_keys::ApiKeys;
+pub(crate) use archive::{Segments, Term};
 pub(crate) use attributes::Attribute;
 pub(crate) use audit_log::AuditLog;
 pub(crate) use failures::{Failure, Failures, failure_id, sum_id, without_numbers};

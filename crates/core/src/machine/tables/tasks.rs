@@ -81,6 +81,13 @@ impl Tasks {
         paired_with(&self.shared_payloads, id).next()
     }
 
+    /// Returns the failure tasks that read the payload or an error of a task.
+    pub(crate) fn readers(&self, id: TaskId) -> BTreeSet<TaskId> {
+        let first = (ErrorKey { task: id.get(), slot: 0 }, TaskId::new(0));
+        let errors = self.shared_errors.range(first..).take_while(|pair| pair.0.task == id.get());
+        paired_with(&self.shared_payloads, id).chain(errors.map(|pair| pair.1)).collect()
+    }
+
     pub(crate) fn shares_error(&self, key: ErrorKey) -> bool {
         self.shared_errors.range((key, TaskId::new(0))..).next().is_some_and(|pair| pair.0 == key)
     }
@@ -249,19 +256,14 @@ impl Tasks {
         self.table.get(id).into_iter().for_each(|task| self.attributes.insert(id, task));
     }
 
-    /// Records that an existing task has a report on disk.
-    pub(crate) fn set_reported(&mut self, id: TaskId) {
-        let mut task = self.table.get_mut(id).expect("the caller has checked that the task exists");
-        task.has_report = true;
-    }
-
-    pub(crate) fn drop_history(&mut self, id: TaskId) {
-        self.table.drop_history(id);
-    }
-
     /// Returns the children that owe a task their outcomes.
     pub(crate) fn children_of(&self, parent: TaskId) -> impl Iterator<Item = TaskId> {
         paired_with(&self.children, parent)
+    }
+
+    pub(crate) fn has_child_among(&self, parent: TaskId, ids: std::ops::Range<u64>) -> bool {
+        let [start, end] = [ids.start, ids.end].map(|id| (parent, TaskId::new(id)));
+        self.children.range(start..end).next().is_some()
     }
 
     pub(crate) fn first_dead_child(&self, parent: TaskId) -> Option<TaskId> {

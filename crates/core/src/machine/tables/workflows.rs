@@ -130,8 +130,8 @@ impl Workflows {
         true
     }
 
-    pub(crate) fn remove(&mut self, first: TaskId) {
-        self.all.remove(&first);
+    pub(crate) fn remove(&mut self, first: TaskId) -> Option<WorkflowRow> {
+        self.all.remove(&first).map(|workflow| workflow.row)
     }
 
     /// Returns true if all tasks of the workflow were removed.

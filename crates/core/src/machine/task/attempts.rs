@@ -8,7 +8,7 @@ use ferry_types::limits::AHEAD_WAIT_MAX;
 
 use super::Task;
 use super::short_time::ShortTime;
-use crate::row::{Moved, ReplacedError, SpilledError, StoredDeath};
+use crate::row::{Moved, ReplacedError, Reports, SpilledError, StoredDeath};
 
 /// Data about the last lease, kept after it has ended.
 #[derive(Clone, Debug, PartialEq)]
@@ -99,6 +99,32 @@ impl PastAttempts {
 impl Task {
     pub(super) fn past(&self) -> Option<&PastAttempts> {
         self.last_lease()?.past.as_deref()
+    }
+
+    pub(crate) fn reports(&self) -> Reports {
+        Reports::new(
+            self.has_report,
+            self.has_report.then(|| self.past_leases()).flatten().as_ref(),
+        )
+    }
+
+    /// Gives the next report a slot of its own.
+    pub(crate) fn keep_report(&mut self) {
+        if self.has_report {
+            self.change_past_leases(|past| past.is_report_final = true);
+        }
+    }
+
+    /// Returns the slot for a new report.
+    pub(crate) fn begin_report(&mut self) -> u32 {
+        if self.has_report && self.past_leases().is_some_and(|past| past.is_report_final) {
+            self.change_past_leases(|past| {
+                past.earlier_reports = past.earlier_reports.saturating_add(1);
+                past.is_report_final = false;
+            });
+        }
+        self.has_report = true;
+        self.reports().last_slot().unwrap_or_default()
     }
 
     /// Returns true if the time limit waits for the worker to report the start.

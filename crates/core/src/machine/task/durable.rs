@@ -85,7 +85,8 @@ impl Task {
 
     /// Returns the parent of a child that has reported a failure, and may run again.
     pub(crate) fn former_parent(&self) -> Option<TaskId> {
-        let durable = self.durable().filter(|it| it.parent > 0 && !it.owes_outcome)?;
+        let durable =
+            self.durable().filter(|it| it.parent > 0 && !it.owes_outcome && it.summed_with == 0)?;
         self.takes_records().then(|| TaskId::new(durable.parent))
     }
 
@@ -177,8 +178,14 @@ impl Task {
         self.change_past(|past| {
             past.lost = 0;
             if let Some(leases) = past.leases().filter(|it| !has_failed && it.payload_token == 0) {
-                let kept = PastLeases { output: leases.output, ..PastLeases::default() };
-                past.set_leases(leases.output.and(Some(&kept)));
+                let PastLeases { output, earlier_reports, is_report_final, .. } = leases;
+                let kept = PastLeases {
+                    output,
+                    earlier_reports,
+                    is_report_final,
+                    ..PastLeases::default()
+                };
+                past.set_leases(Some(&kept).filter(|it| **it != PastLeases::default()));
             }
         });
     }

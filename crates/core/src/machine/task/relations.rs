@@ -146,6 +146,14 @@ impl Task {
         extras.relations.get_or_insert_default().failed = Some(Box::new(failed));
     }
 
+    pub(crate) fn set_cause_archived(&mut self, is_archived: bool) {
+        let relations = self.details_mut().extras.as_mut().and_then(|it| it.relations.as_mut());
+        relations
+            .and_then(|it| it.failed.as_mut())
+            .into_iter()
+            .for_each(|it| it.is_archived = is_archived);
+    }
+
     /// Returns the other task under whose id the payload is stored, if there is one.
     pub(crate) fn payload_owner(&self) -> Option<TaskId> {
         self.failed().filter(|failed| failed.shares_payload).map(|failed| TaskId::new(failed.task))

@@ -7,7 +7,6 @@ use ferry_types::TaskId;
 use super::Task;
 use super::attempts::LastError;
 use crate::Change;
-use crate::footprint::counted;
 use crate::row::{ErrorKey, HISTORY_SLOTS, SpilledError, TaskRow, history_slots};
 
 /// Errors up to this size stay in memory, such as "lease expired".
@@ -129,19 +128,6 @@ impl Task {
             failed.error_key = Some(put(REPORTED_SLOT, text));
         }
         details.spilled.error_slots |= slots;
-    }
-
-    /// Returns true if the task can drop its history once its row is stored. This changes no result at
-    /// any format level, because the size of a small final task counts nowhere.
-    pub(crate) fn has_needless_history(&self) -> bool {
-        self.history_bytes() > 0
-            && self.is_final()
-            && counted(self.footprint()) == 0
-            && !self.lacks_stored_death()
-    }
-
-    pub(crate) fn drop_history(&mut self) {
-        self.details_mut().history.written = Box::default();
     }
 
     /// Returns true if its row is never written again. An import or a stored request can take its

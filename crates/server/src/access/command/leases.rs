@@ -53,11 +53,10 @@ impl CommandCheck<'_> {
     /// A lease from before a move needs no permission for the new queue, because the state machine
     /// only answers that it is lost.
     fn sees_lease(&self, task: u64, token: u64) -> Result<bool, Denied> {
+        let id = TaskId::new(task);
         match self.sees_task(Permission::Consume, task) {
             Ok(true) => Ok(true),
-            _ if self.machine.is_lease_of_other_queue(TaskId::new(task), token) => {
-                Ok(!self.is_hidden(task))
-            }
+            _ if self.state_of(id).is_lease_of_other_queue(id, token) => Ok(!self.is_hidden(task)),
             denied => denied,
         }
     }

@@ -12,11 +12,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ferry_api::{StepDocument, TaskDocument, WatchEvent};
-use ferry_core::row::{Output, RecordSpan};
+use ferry_core::row::{ArchivedRow, Output, RecordSpan};
 use ferry_core::{Machine, StateName, TaskView};
 use ferry_replica::{Replica, TaskWaiter};
 use ferry_store::StoreError;
 use ferry_types::{TaskId, WorkflowId};
+use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::stall::{blocking_workflow, note_stall, until_stalled};
@@ -137,23 +138,35 @@ impl Watch {
     async fn events(&self) -> Option<Events> {
         let (replica, id) = (self.services.replica.clone(), self.id);
         let _memory = self.services.memory.reserve_stream_read().await;
-        let (index, watched) =
+        let find = |rows: Option<Vec<ArchivedRow>>| {
             self.standing.view(&self.services, |index, machine, grants| {
-                Some((index, Watched::find(machine, grants, id).ok()?))
-            })??;
+                let archived = rows.map(|rows| machine.recall(machine.excerpt(None), rows));
+                let watched =
+                    Watched::find(archived.as_ref().unwrap_or(machine), grants, id).ok()?;
+                Some((index, watched, machine.may_be_archived(id)))
+            })?
+        };
+        let (index, mut watched, may_be_archived) = find(None)?;
+        if may_be_archived {
+            replica.applied(index, DISK_TIMEOUT).await.ok()?;
+            let reader = replica.clone();
+            let rows = spawn_blocking(move || reader.archived(&[id.get()], |_| {})).await;
+            watched = find(Some(rows.ok()?.ok()?))?.1;
+        }
         let mut events = Events { text: Vec::new(), sent: self.sent };
         let Some(watched) = watched else {
             events.add(|event| (event.removed, event.end) = (true, true));
             return Some(events);
         };
         replica.applied(index, DISK_TIMEOUT).await.ok()?;
-        let read = move || events.read(&replica, watched).map(|()| events);
-        // If the disk fails, the node stops anyway.
-        let events = tokio::task::spawn_blocking(read).await.ok()?.ok()?;
         // The rows of a task that was removed meanwhile must not pass for its end without a result.
-        let is_gone =
-            || self.services.replica.view(|_, machine| machine.queue_of_task(id).is_none());
-        if events.sent.has_ended && is_gone() {
+        let read = move || {
+            events.read(&replica, watched)?;
+            Ok::<_, StoreError>((events.sent.has_ended && !replica.has_task(id)?, events))
+        };
+        // If the disk fails, the node stops anyway.
+        let (is_gone, events) = spawn_blocking(read).await.ok()?.ok()?;
+        if is_gone {
             return Some(Events {
                 text: Vec::new(),
                 sent: Sent { is_complete: false, ..self.sent },
@@ -269,7 +282,7 @@ fn document(
     replica.read_errors(view.spilled_errors())?;
     let payload = if with_payload { replica.payloads(&[id])?.pop().flatten() } else { None };
     let result = if view.state == StateName::Succeeded { replica.result(id)? } else { None };
-    let report = if view.has_report { replica.report(id)? } else { None };
+    let report = replica.report(id, view.reports.last_slot())?;
     let report = report.map(|row| translate::report_document(row, offset));
     Ok(TaskDocument { report, ..translate::task_document(view, payload, result, offset) })
 }

@@ -42,11 +42,7 @@ pub(in crate::routes) async fn note_deletion<'a>(
         let declared @ Some(_) = records.change_of(Some(&stored)) else { break };
         let (queue, settings) = (owner.home().into(), QueueSettings { declared, ..stored.clone() });
         let put = PutQueue { queue, settings, expected: Some(stored), ..PutQueue::default() };
-        let proposal = Proposal {
-            command: Some(Command::PutQueue(put.into())),
-            idempotency: None,
-            audit: None,
-        };
+        let proposal = Proposal::from(Command::PutQueue(put.into()));
         match services.replica.propose(proposal, router.remaining()).await {
             Ok(answer) => match answer.outcome.result {
                 Ok(_) | Err(Rejection::SettingsChanged(_) | Rejection::QueueNotFound(_)) => {}

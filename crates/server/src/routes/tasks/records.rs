@@ -15,7 +15,7 @@ use hyper::StatusCode;
 
 use super::traceparent;
 use crate::access::{self, Grants};
-use crate::operations::{Wait, prepare_read, propose, read_disk, read_records};
+use crate::operations::{Wait, prepare_read, propose, read_disk, read_records, view_task};
 use crate::request::{ApiRequest, PathParam};
 use crate::response::{ApiError, Exit};
 use crate::state::Services;
@@ -36,7 +36,7 @@ pub(in crate::routes) async fn of_task(
     services: Services,
     request: ApiRequest,
 ) -> Result<Response, Exit> {
-    list(&services, &request, None, |index, machine, grants| {
+    list(&services, &request, task, None, |index, machine, grants| {
         let span = grants.visible_task(machine, task)?.and_then(|id| machine.record_span(id));
         let span = span.ok_or_else(|| ApiError::task_not_found(task).at(index))?;
         Ok(Selection { task, span, scope: None })
@@ -55,7 +55,7 @@ pub(in crate::routes) async fn of_lease(
         return Err(ApiError::invalid("of", "must be failed").into());
     }
     let wait = of.is_none().then(|| Wait::parse(lease, &request.query)).transpose()?;
-    list(&services, &request, wait, |index, machine, grants| {
+    list(&services, &request, lease.task, wait, |index, machine, grants| {
         let scope = machine.queue_of_task(lease.task).cloned();
         if let Some(queue) = &scope
             && !grants.sees(Permission::Consume, queue.as_str())?
@@ -79,6 +79,7 @@ pub(in crate::routes) async fn of_lease(
 async fn list(
     services: &Services,
     request: &ApiRequest,
+    id: TaskId,
     wait: Option<Wait>,
     select: impl Fn(LogIndex, &Machine, &Grants<'_>) -> Result<Selection, ApiError>,
 ) -> Result<Response, Exit> {
@@ -86,15 +87,16 @@ async fn list(
     let freshness = prepare_read(services, request).await?;
     let mut list = RecordList::default();
     if let Some(wait) = wait {
-        access::view(services, request, &select)?;
+        view_task(services, request, id, &select).await?;
         list.may_stay = wait.stay(&services.replica).await;
     }
     let mut missing = None;
     loop {
         let (index, selection, now, offset) =
-            access::view(services, request, |index, machine, grants| {
+            view_task(services, request, id, |index, machine, grants| {
                 Ok((index, select(index, machine, grants)?, machine.now(), machine.time_offset()))
-            })?;
+            })
+            .await?;
         if missing.as_ref() == Some(&selection) {
             return Err(no_failed_records(index).into());
         }
@@ -135,7 +137,8 @@ async fn open_steps(
     id: TaskId,
     records: &[RecordDocument],
 ) -> Result<Vec<StepDocument>, ApiError> {
-    let (index, task) = services.replica.view(|index, machine| (index, machine.task(id)));
+    let (index, task) =
+        view_task(services, request, id, |index, machine, _| Ok((index, machine.task(id)))).await?;
     let Some(task) = task.filter(|it| it.output.is_some_and(|it| it.step_reports > 0)) else {
         return Ok(Vec::new());
     };
@@ -201,7 +204,7 @@ pub(in crate::routes) async fn start_children(
     let build = || {
         let children: ChildrenRequest = request.json()?;
         children.check()?;
-        let ChildrenRequest { name, occurrence, value, queue, tasks, .. } = children;
+        let ChildrenRequest { name, occurrence, value, queue, tasks, summed, .. } = children;
         let (offset, traceparent) = (services.replica.time_offset(), traceparent(&request));
         let tasks = TaskBatch { tasks }.check(services.replica.real_now())?;
         let tasks = tasks
@@ -215,7 +218,7 @@ pub(in crate::routes) async fn start_children(
         Ok(StartChildren {
             task: lease.task.get(),
             token: lease.token.get(),
-            record: Record { name, occurrence, value, ..Record::default() },
+            record: Record { name, occurrence, value, summed: summed.into(), ..Record::default() },
             enqueue: Enqueue { queue: queue.into(), tasks, create_queue, if_annotation: None },
         })
     };

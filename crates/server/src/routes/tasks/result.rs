@@ -8,7 +8,9 @@ use hyper::StatusCode;
 use hyper::header::HeaderValue;
 use tokio::time::{Instant, timeout_at};
 
-use crate::operations::{existing_task_document, note_stall, prepare_local_read, until_stalled};
+use crate::operations::{
+    existing_task_document, note_stall, prepare_local_read, until_stalled, view_task,
+};
 use crate::request::{ApiRequest, PathParam, negotiation};
 use crate::response::{self, ApiError};
 use crate::state::{NodeServices, Services};
@@ -82,21 +84,22 @@ async fn find_outcome(
     request: &ApiRequest,
     id: TaskId,
 ) -> Result<(LogIndex, TaskDocument), ApiError> {
-    let mut stalled_by = None;
-    let (index, view, has_payload) = access::view(services, request, |index, machine, grants| {
-        if let Some(death) = grants.only_death(machine, id) {
-            return Ok((index, Some(death.task), death.has_payload));
-        }
-        let outcome = |id| {
-            let Some(mut death) = machine.death(id) else { return machine.task(id) };
-            // The queue tells the caller where the task is now.
-            death.task.queue = machine.queue_of_task(id)?.clone();
-            Some(death.task)
-        };
-        let mut view = grants.visible_task(machine, id)?.and_then(outcome);
-        stalled_by = view.as_mut().and_then(|it| note_stall(machine, grants, it));
-        Ok((index, view, true))
-    })?;
+    let (index, view, has_payload, stalled_by) =
+        view_task(services, request, id, |index, machine, grants| {
+            if let Some(death) = grants.only_death(machine, id) {
+                return Ok((index, Some(death.task), death.has_payload, None));
+            }
+            let outcome = |id| {
+                let Some(mut death) = machine.death(id) else { return machine.task(id) };
+                // The queue tells the caller where the task is now.
+                death.task.queue = machine.queue_of_task(id)?.clone();
+                Some(death.task)
+            };
+            let mut view = grants.visible_task(machine, id)?.and_then(outcome);
+            let stalled_by = view.as_mut().and_then(|it| note_stall(machine, grants, it));
+            Ok((index, view, true, stalled_by))
+        })
+        .await?;
     let mut document = existing_task_document(services, request, index, id, view).await?;
     if !has_payload {
         (document.payload, document.payload_base64) = (None, None);

@@ -5,8 +5,7 @@ use ferry_api::headers::LAST_EVENT_ID;
 use ferry_replica::Until;
 use ferry_types::TaskId;
 
-use crate::access;
-use crate::operations::{Position, Watch, Watched, streams};
+use crate::operations::{Position, Watch, Watched, streams, view_task};
 use crate::request::{ApiRequest, PathParam};
 use crate::response::{self, ApiError, EVENT_STREAM};
 use crate::state::{NodeServices, Services};
@@ -30,9 +29,10 @@ pub(in crate::routes) async fn get(
     let waiter = waiter.ok_or_else(super::result::too_many_waiters)?;
     // The reader may have seen more on another node, and must not go back.
     services.replica.linearize(request.remaining()).await?;
-    let (index, watched) = access::view(&services, &request, |index, machine, grants| {
+    let (index, watched) = view_task(&services, &request, id, |index, machine, grants| {
         Ok((index, Watched::find(machine, grants, id)?))
-    })?;
+    })
+    .await?;
     let watched = watched.ok_or_else(|| ApiError::task_not_found(id).at(index))?;
     let last = watched.task.output.map_or(0, |output| output.chunks);
     if after.chunk > last {

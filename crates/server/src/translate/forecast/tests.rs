@@ -54,8 +54,9 @@ impl Load {
             finished_tasks_max: 1,
             events_max: 1,
             table_bytes_max: 0,
+            memory_retention_ms: None,
         };
-        let proposals = vec![Proposal { command: Some(command), idempotency: None, audit: None }];
+        let proposals = vec![Proposal::from(command)];
         let entry = Entry { at_ms, limits, proposals, node: 1, ..Entry::default() };
         let applied = self.machine.apply(LogIndex::new(self.index), entry);
         applied.outcomes.into_iter().next().and_then(|outcome| outcome.result.ok())

@@ -133,18 +133,14 @@ impl Memtable {
         Keyspace::ALL.into_iter().map(above_older).filter(is_large).collect()
     }
 
-    /// Returns the rows from `from` on that have the same type.
-    pub(super) fn iter_from(
+    pub(super) fn ordered(
         &self,
-        from: &[u8],
+        keys: Range<Key>,
         direction: Direction,
     ) -> Box<dyn Iterator<Item = (&Key, &Option<Bytes>)> + '_> {
-        let (first, end) = (Key::new(&from[..1]), Key::new(&[from[0] + 1]));
         match direction {
-            Direction::Forward => Box::new(self.rows.range(Key::new(from)..end)),
-            Direction::Reverse => {
-                Box::new(self.rows.range(first..Key::new(from).successor()).rev())
-            }
+            Direction::Forward => Box::new(self.rows.range(keys)),
+            Direction::Reverse => Box::new(self.rows.range(keys).rev()),
         }
     }
 }

@@ -230,19 +230,23 @@ impl Db {
         keys.map(|key| memtables.get(&key)).collect()
     }
 
-    /// Returns up to `rows_max` rows from `from` on that have the same type. The total size of
+    /// Returns up to `rows_max` rows with keys from `low` to `high`, including both. The total size of
     /// their values is at most `bytes_max`, unless the first one is larger.
     pub(super) fn range(
         &self,
-        from: &[u8],
+        low: &[u8],
+        high: &[u8],
         direction: Direction,
         rows_max: usize,
         bytes_max: usize,
     ) -> Result<Vec<(Vec<u8>, Bytes)>, StoreError> {
+        let keys = Key::new(low)..Key::new(high).successor();
+        let mut reading = ReadOptions::default();
+        reading.set_iterate_range(keys.start.to_vec()..keys.end.to_vec());
         let memtables = self.tables.lock();
         // Copies rows of the active memtable until they alone exceed a limit.
         let (mut active, mut limit) = (Vec::new(), Limit::new(rows_max, bytes_max));
-        for row in memtables.active.iter_from(from, direction) {
+        for row in memtables.active.ordered(keys.clone(), direction) {
             active.push(copied(row));
             if row.1.as_ref().is_some_and(|value| !limit.admits(value)) {
                 break;
@@ -250,16 +254,18 @@ impl Db {
         }
         let full = memtables.full.clone();
         // Sees the files of this moment, but does not read them yet.
-        let mut stored = self.files().raw_iterator_opt(rows_of_type(from[0]));
+        let mut stored = self.files().raw_iterator_opt(reading);
         drop(memtables);
         match direction {
-            Direction::Forward => stored.seek(from),
-            Direction::Reverse => stored.seek_for_prev(from),
+            Direction::Forward => stored.seek(low),
+            Direction::Reverse => stored.seek_for_prev(high),
         }
 
         let mut merge = Merge::new(direction);
         merge.add(active.into_iter());
-        full.iter().rev().for_each(|table| merge.add(table.iter_from(from, direction).map(copied)));
+        full.iter()
+            .rev()
+            .for_each(|table| merge.add(table.ordered(keys.clone(), direction).map(copied)));
         merge.add(self.stored_rows(stored, direction));
         let mut limit = Limit::new(rows_max, bytes_max);
         merge

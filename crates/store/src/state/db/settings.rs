@@ -92,6 +92,8 @@ pub(super) fn database(options: StateOptions, compactions: Pacer) -> Options {
     settings.set_max_manifest_file_size(MANIFEST_BYTES);
     settings.set_max_background_jobs(2);
     settings.set_max_open_files(256);
+    // The filters of the last level would take a byte of memory for each row of the archive's index.
+    settings.set_optimize_filters_for_hits(true);
     settings.set_paranoid_checks(true);
     settings.set_avoid_unnecessary_blocking_io(true);
     // Without periodic statistics, an idle node writes nothing (G11).

@@ -13,8 +13,8 @@ use ferry_types::TaskId;
 
 use super::db::{Db, rows_of_type};
 use super::keyspace::{
-    APPLIED_KEY, COUNTERS_KEY, Keyspace, MEMBERSHIP_KEY, payload_key, queue_key, record_key,
-    report_key, result_key, task_key,
+    APPLIED_KEY, COUNTERS_KEY, Keyspace, MEMBERSHIP_KEY, archived_key, payload_key, queue_key,
+    record_key, report_key, result_key, task_key,
 };
 use super::layout::{CurrentRow, Layout};
 use super::{State, StateOptions, existing_state, load};
@@ -159,7 +159,7 @@ impl Unreadable {
     pub(crate) fn remove_from(self, state: &State) -> Result<Losses, StoreError> {
         let (db, mut losses) = (state.db(), Losses::default());
         for &(keyspace, id) in &self.rows_of_tasks {
-            let exists = keyspace == Keyspace::Task || db.get(&task_key(id))?.is_some();
+            let exists = keyspace == Keyspace::Task || state.has_task(id)?;
             if exists && keyspace != Keyspace::Report && db.get(&key_of(keyspace, id))?.is_none() {
                 remove_task(&db, id)?;
                 losses.tasks.insert(id);
@@ -169,7 +169,7 @@ impl Unreadable {
         losses.tasks.extend(records::remove_incomplete_tasks(state)?);
         losses.tasks.extend(references::remove_tasks_without_payload(&db)?);
         records::repair(state)?;
-        references::remove_spilled_rows(&db)?;
+        references::remove_spilled_rows(state)?;
         references::fail_dependencies(&db, references::repair(&db)?)?;
         losses.affects_log = self.affects_log();
         let reports =
@@ -180,7 +180,8 @@ impl Unreadable {
 }
 
 fn remove_task(db: &Db, id: TaskId) -> Result<(), StoreError> {
-    let keys = [task_key, payload_key, result_key, report_key].map(|key| key(id));
+    let keys =
+        [task_key(id), archived_key(id.get()), payload_key(id), result_key(id), report_key(id)];
     db.write(|table| keys.iter().for_each(|key| table.delete(key)))
 }
 

@@ -60,7 +60,7 @@ pub(super) fn repair(state: &State) -> Result<(), StoreError> {
         true
     })?;
     retain(&db, Keyspace::Record, |row: &mut RecordRow| {
-        tasks.contains_key(&TaskId::new(row.task)) || left.contains(&row.task)
+        left.contains(&row.task) || state.has_task(TaskId::new(row.task)).unwrap_or(true)
     })?;
     // Each life of a parent uses the same numbers, and the child of the latest has the highest id.
     let owing = tasks.iter().filter(|(_, (it, _))| it.owes_outcome);

@@ -8,10 +8,10 @@ use ferry_core::row::{EndedRow, FailureRow, KeyTurnRow, QueueRow, TaskRow, WaitR
 use ferry_types::TaskId;
 use prost::Message;
 
-use crate::StoreError;
 use crate::state::db::Db;
 use crate::state::keyspace::{Keyspace, ended_key, error_key, payload_key, queue_key};
 use crate::state::load;
+use crate::{State, StoreError};
 
 /// Returns the missing tasks that others wait for.
 pub(super) fn repair(db: &Db) -> Result<BTreeSet<u64>, StoreError> {
@@ -73,18 +73,17 @@ pub(super) fn remove_tasks_without_payload(db: &Db) -> Result<Vec<TaskId>, Store
     db.flush().map(|()| removed)
 }
 
-/// Deletes the errors, histories and output of lost tasks.
-pub(super) fn remove_spilled_rows(db: &Db) -> Result<(), StoreError> {
-    let (mut tasks, mut shared) = (BTreeSet::new(), BTreeSet::new());
+/// Deletes the errors, histories, output and later reports of lost tasks.
+pub(super) fn remove_spilled_rows(state: &State) -> Result<(), StoreError> {
+    let (db, mut shared) = (&*state.db(), BTreeSet::new());
     retain(db, Keyspace::Task, |task: &mut TaskRow| {
-        tasks.insert(task.id.to_be_bytes());
         shared.extend(task.failed.as_ref().and_then(|it| Some(error_key(it.error_key?))));
         true
     })?;
-    for keyspace in [Keyspace::Error, Keyspace::History, Keyspace::Output] {
+    for keyspace in [Keyspace::Error, Keyspace::History, Keyspace::Output, Keyspace::LaterReport] {
         load::scan(db, keyspace, |key, _| {
-            let is_used =
-                key.get(1..9).is_some_and(|id| tasks.contains(id)) || shared.contains(key);
+            let id = key[1..].first_chunk().map_or(0, |id| u64::from_be_bytes(*id));
+            let is_used = shared.contains(key) || state.has_task(TaskId::new(id))?;
             if is_used { Ok(()) } else { db.write(|table| table.delete(key)) }
         })?;
     }

@@ -18,8 +18,8 @@ impl Machine {
         if row.guardian > 0 {
             self.tasks.wards_mut().update_stand_in(row.task, row.guardian, true);
         }
-        let rows =
-            if is_read || row.guardian > 0 { &mut self.kept_records } else { &mut self.leftovers };
+        let is_kept = is_read || row.guardian > 0 || row.sums.is_some();
+        let rows = if is_kept { &mut self.kept_records } else { &mut self.leftovers };
         rows.insert(row.key(), row);
     }
 }

@@ -5,6 +5,7 @@ mod leftovers;
 mod outcomes;
 mod output;
 mod revivals;
+mod sums;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -27,6 +28,8 @@ pub(super) struct RecordChanges {
     appended: Vec<RecordRow>,
     /// Outcomes with their parents, which get them at the end of the entry.
     outcomes: Vec<(TaskId, Record)>,
+    /// Summed children that have ended, with true for a success.
+    summed: Vec<(Durable, bool)>,
     /// These become a part of the state at the end of the entry.
     new_leftovers: Vec<LeftoverRow>,
     changed_leftovers: BTreeSet<LeftoverKey>,
@@ -40,19 +43,25 @@ pub(super) struct RecordChanges {
 
 impl RecordChanges {
     /// Returns the lengths of the lists to which a transaction can add.
-    pub(super) const fn lengths(&self) -> [usize; 3] {
-        [self.appended.len(), self.outcomes.len(), self.new_leftovers.len()]
+    pub(super) const fn lengths(&self) -> [usize; 4] {
+        [self.appended.len(), self.outcomes.len(), self.summed.len(), self.new_leftovers.len()]
     }
 
-    pub(super) fn truncate(&mut self, [appended, outcomes, leftovers]: [usize; 3]) {
+    pub(super) fn truncate(&mut self, [appended, outcomes, summed, leftovers]: [usize; 4]) {
         self.appended.truncate(appended);
         self.outcomes.truncate(outcomes);
+        self.summed.truncate(summed);
         self.new_leftovers.truncate(leftovers);
     }
 
-    pub(super) fn store(mut self, machine: &Machine, changes: &mut Vec<Change>) {
+    pub(super) fn store(
+        mut self,
+        machine: &Machine,
+        exists: impl Fn(TaskId) -> bool,
+        changes: &mut Vec<Change>,
+    ) {
         self.appended.retain(|row| {
-            machine.tasks.get(TaskId::new(row.task)).is_some()
+            exists(TaskId::new(row.task))
                 || machine.kept_records.contains_key(&(LeftoverRow::RECORDS, row.task))
         });
         changes.extend((!self.appended.is_empty()).then_some(Change::PutRecords(self.appended)));
@@ -60,7 +69,7 @@ impl RecordChanges {
             self.deleted.into_iter().map(|(id, numbers)| Change::DeleteRecords(id, numbers)),
         );
         // The leftover of a removed task deletes all its slots.
-        self.output.retain(|(id, _), _| machine.tasks.get(*id).is_some());
+        self.output.retain(|(id, _), _| exists(*id));
         changes.extend(self.output.into_iter().map(|((id, slot), row)| match row {
             Some(row) => Change::PutOutput(id, slot, row),
             None => Change::DeleteOutput(id, slot..slot + 1),

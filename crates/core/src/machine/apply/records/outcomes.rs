@@ -62,6 +62,8 @@ impl ApplyContext<'_> {
         }
         if !durable.owes_outcome {
             return;
+        } else if durable.summed_with > 0 {
+            return self.note_summed_ending(id, durable, state);
         }
         let parent = TaskId::new(durable.parent);
         let task = self.machine.known_task(parent).filter(|it| it.takes_outcome_of(id));
@@ -102,6 +104,7 @@ impl ApplyContext<'_> {
 
     /// Appends the outcomes of this entry, with the results of its acks.
     pub(in crate::machine::apply) fn deliver_outcomes(&mut self) {
+        self.add_sums();
         let outcomes = std::mem::take(&mut self.record_changes().outcomes);
         if outcomes.is_empty() {
             return;
@@ -113,7 +116,7 @@ impl ApplyContext<'_> {
             else {
                 continue;
             };
-            if outcome.state() == StateName::Succeeded {
+            if outcome.state() == StateName::Succeeded && outcome.summed == 0 {
                 outcome.value = results.remove(&child).unwrap_or_default();
             }
             if require_room_for(id, parent, std::slice::from_ref(&outcome)).is_err() {

@@ -7,9 +7,7 @@ use prost::Message;
 
 use super::{Progress, Targets};
 use crate::Rejection;
-use crate::command::{
-    ChangeTasks, Enqueue, NewTask, Plan, PlannedTask, SkipReason, Sweep, TaskOptions,
-};
+use crate::command::{ChangeTasks, Enqueue, NewTask, Plan, PlannedTask, SkipReason, TaskOptions};
 use crate::machine::Machine;
 use crate::machine::apply::{ApplyContext, ITEM_STEPS};
 use crate::machine::search::Found;
@@ -17,13 +15,13 @@ use crate::rejection::Deferred;
 use crate::reply::Swept;
 
 impl Machine {
-    /// Returns the position at which the next step begins, and its tasks. Examines a bounded number.
+    /// Returns the tasks of the next step. Examines a bounded number.
     ///
     /// # Errors
     /// `QueueNotFound` if the command names a queue that does not exist.
-    pub fn plan_change(&self, command: &ChangeTasks) -> Result<(Sweep, Plan), Rejection> {
+    pub fn plan_change(&self, command: &ChangeTasks) -> Result<Plan, Rejection> {
         let (from, mut targets) = (Progress::new(self, command).sweep, Targets::new());
-        let Found { ids, next, .. } = self.find_changeable(command, from)?;
+        let Found { ids, next, .. } = self.find_changeable(command, from, None)?;
         let plan = |id| {
             let skip = self.skip_reason((id, self.tasks.get(id)?), command, &mut targets);
             Some(PlannedTask {
@@ -33,7 +31,7 @@ impl Machine {
             })
         };
         let tasks = ids.into_iter().filter_map(plan).collect();
-        Ok((from, Plan { tasks, next: next.map(TaskId::get) }))
+        Ok(Plan { tasks, next: next.map(TaskId::get) })
     }
 
     /// Returns the tasks that a plan would change if all queues had room, and the reply to it.
@@ -101,7 +99,7 @@ impl ApplyContext<'_> {
                     progress.skip(planned.task, planned.skip());
                     continue;
                 }
-                _ if !self.has_steps_left() => Err(Rejection::Deferred(Deferred {})),
+                _ if !self.has_steps_left() => Err(Rejection::Deferred(Deferred::default())),
                 (Some(retry), _) => self.retry_from(retry).map(drop),
                 (_, Some(copy)) => self.enqueue(Enqueue::clone(copy), false).map(drop),
                 (None, None) => continue,

@@ -7,6 +7,7 @@ use super::{accepted, wrong_state};
 use crate::Rejection;
 use crate::command::{NewTask, OnConflict, Record, RecordKind, Signal, StartChildren, UniqueEnd};
 use crate::machine::apply::{ApplyContext, require_room_for};
+use crate::machine::task::Task;
 use crate::rejection::KeyNotOwned;
 use crate::reply::{Accepted, Enqueued};
 
@@ -42,7 +43,9 @@ impl ApplyContext<'_> {
         let child = parent.durable().map_or(0, |durable| durable.children);
         let count = u32::try_from(enqueue.tasks.len()).expect("entries are smaller than 4 GiB");
         let (kind, task) = (RecordKind::Children.into(), self.machine.counters.next_task);
-        let records = [Record { kind, child, task, count, ..record }];
+        let summed = if record.summed > 0 { count } else { 0 };
+        let count = if summed > 0 { 1 } else { count };
+        let records = [Record { kind, child, task, count, summed, ..record }];
         require_room_for(id, parent, &records)?;
         // Each child is a new task. With an age, the owner of its unique key could stand for it.
         for NewTask { options, age_ms, .. } in &mut enqueue.tasks {
@@ -55,12 +58,23 @@ impl ApplyContext<'_> {
                 unique.set_ends(UniqueEnd::Death);
             }
         }
-        self.ignores_bounds = self.machine.queues.number(&enqueue.queue) == Some(parent.queue);
+        let queue = self.machine.queues.number(&enqueue.queue);
+        // Summed children cannot be offered in parts, so an empty queue takes any number.
+        let is_empty = |queue| self.machine.queues.any(queue).counts().unfinished() == 0;
+        self.ignores_bounds =
+            queue == Some(parent.queue) || summed > 0 && queue.is_some_and(is_empty);
         let enqueued = self.enqueue(enqueue, false);
         self.ignores_bounds = false;
         let enqueued = enqueued?;
         for (number, (new, _)) in (child..).zip(enqueued.ids()) {
-            self.link(id, new, number);
+            self.link(id, new, if summed > 0 { child } else { number });
+            if summed > 0 {
+                let join = |new: &mut Task| new.durable_mut().summed_with = task;
+                self.machine.tasks.change(new, &mut self.machine.queues, join);
+            }
+        }
+        if summed > 0 {
+            self.begin_sums(task, summed);
         }
         self.note_refusal(lease, None);
         self.append_steps(id, records.into());

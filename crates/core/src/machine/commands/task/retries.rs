@@ -64,7 +64,7 @@ impl ApplyContext<'_> {
             }
         }
         if !self.resolve_dependents(id, &mut DUE_PER_ENTRY_MAX.clone()) {
-            return Err(Rejection::Deferred(Deferred {}));
+            return Err(Rejection::Deferred(Deferred::default()));
         }
         self.append_records(id, records);
         if is_fresh {
@@ -135,6 +135,6 @@ impl ApplyContext<'_> {
     }
 
     fn require_steps(&mut self) -> Result<(), Rejection> {
-        if self.has_steps_left() { Ok(()) } else { Err(Rejection::Deferred(Deferred {})) }
+        if self.has_steps_left() { Ok(()) } else { Err(Rejection::Deferred(Deferred::default())) }
     }
 }
