@@ -70,6 +70,7 @@ HEALTHY = {
     "ferry_schedule_overdue_seconds": 0,
     "ferry_idempotency_answers_evicted_total": 0,
     "ferry_held_unique_keys_evicted_total": 0,
+    "ferry_archive_complete_since_seconds": 0,
     "ferry_last_backup_at_seconds": lambda minute: 1 + minute // 60 * 3_600,
     "ferry_certificate_expires_at_seconds": 365 * DAY,
     "ferry_plaintext_allowed": 0,
@@ -228,6 +229,7 @@ CASES = [
         alerts={"FerryResponsesEvicted": 5},
     ),
     Case("keys", {"ferry_held_unique_keys_evicted_total": 1}, alerts={"FerryUniqueKeysEvicted": 5}),
+    Case("cut", {"ferry_archive_complete_since_seconds": grows(60)}, alerts={"FerryArchiveCut": 1}),
     Case(
         "backups fail", {"ferry_last_backup_at_seconds": 1}, alerts={"FerryBackupOld": 136 - START}
     ),

@@ -31,9 +31,7 @@ checks everything that the clients have seen, and writes a report with a timelin
 firewall faults need Linux and root privileges.
 
 With --server or FERRY_SERVER, checks that cluster instead and causes no faults. It enqueues up to \
-500 tasks per second in a temporary queue (prove-...). Its finished tasks count towards \
-finished_tasks_max. If that is reached, the queue with the most finished tasks loses its oldest, \
-which can be one of yours.
+500 tasks per second in a temporary queue (prove-...).
 
 The exit code is 0 only if every property held and the run had enough tasks and faults.")]
 pub(crate) struct Prove {

@@ -293,6 +293,14 @@ groups:
           summary: Cluster {{ $labels.cluster }} may accept duplicates of tasks and FIFO messages.
           manual: docs/operate/alerts.md#ferryuniquekeysevicted
 
+      - alert: FerryArchiveCut
+        expr: max by (cluster) (delta(ferry_archive_complete_since_seconds[1h])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: A full disk in cluster {{ $labels.cluster }} removes finished tasks early.
+          manual: docs/operate/alerts.md#ferryarchivecut
+
   - name: ferry-upkeep
     rules:
       # Twice the interval of deploy/ferry-backup.timer.

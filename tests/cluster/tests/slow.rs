@@ -13,6 +13,7 @@ mod queues {
 
 /// Everything that happens to a task between its enqueue and its deletion.
 mod tasks {
+    mod archive;
     mod cancel;
     mod dead_tasks;
     mod dependencies;

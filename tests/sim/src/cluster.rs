@@ -96,6 +96,7 @@ impl Cluster {
                 ("leader_silence_ms", random::pick(&["0", "300", "300"]).into()),
                 ("snapshot_entries", random::pick(&["40", "150", "150", "5000"]).into()),
                 ("log_entries_kept", random::pick(&["0", "5", "50"]).into()),
+                ("memory_retention_ms", random::pick(&["0", "3600000"]).into()),
                 ("idempotency_retention_ms", "3600000".into()),
             ],
             clocks: Clocks::default(),

@@ -1,6 +1,7 @@
 """Durable steps on a cluster. `tests/workers` has the scenarios of all languages."""
 
 import asyncio
+import contextlib
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -22,7 +23,7 @@ from ferry_queue import (
 )
 from ferry_queue.aio.client import Client
 from ferry_queue.durable.store import ClusterStore
-from ferry_queue.testing import node
+from ferry_queue.testing import capture, node
 from workers import MODES, worker
 
 
@@ -188,3 +189,24 @@ def test_a_record_from_another_release_uses_no_attempt(ferry_node, monkeypatch):
     monkeypatch.setattr(node, "Settings", lambda **it: settings(**it | {"deploy_wait": 60}))
     ferry_node.serve(app)
     deployed.enqueue().result(30)
+
+
+def test_more_children_than_records_return_their_sums_also_in_a_capture(ferry_node):
+    app = App()
+
+    @app.task(retry=Retry(attempts=1))
+    def part(number: int):
+        return 1 / (number % 5_000)
+
+    @app.task
+    def whole(task: Context, count: int):
+        return task.call("parts", group(map(part.step, range(count))), results=False)._asdict()
+
+    with capture(app) as enqueued:
+        jobs = [whole.enqueue(count) for count in (0, 1_001)]
+        with contextlib.suppress(ZeroDivisionError):
+            enqueued.run()
+        assert [list(job.result().values()) for job in jobs] == [[0, 0], [1_000, 1]]
+    ferry_node.serve(app)
+    assert whole.enqueue(10_500).result(120) == {"succeeded": 10_497, "failed": 3}
+    assert app.jobs(state="dead").retry() == 3

@@ -147,3 +147,13 @@ test("a retry restarts a child whose failure was wrapped, but none whose failure
   assert.deepEqual(await jobs[1].result(), ["refunded", "done"]);
   assert.equal(await jobs[0].result(), "done");
 });
+
+test("more children than records return their sums", async (context) => {
+  const ferry = cluster.app();
+  const part = ferry.task({ name: "part", retry: { attempts: 1 }, run: (n) => assert(n % 5_000) });
+  const parts = () => group(Array.from({ length: 10_500 }, (_, n) => part.step(n)));
+  const run = (_, task) => task.call("parts", parts(), { results: false });
+  const job = await ferry.task({ name: "whole", run }).enqueue();
+  serve(context, ferry);
+  assert.deepEqual(await job.result(), { succeeded: 10_497, failed: 3 });
+});

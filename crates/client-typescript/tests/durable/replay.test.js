@@ -120,3 +120,14 @@ test("a run with an unknown option is refused before its function is called", as
   const result = resultOf(({ run }) => run("a", assert.fail, { retries: 3 }));
   await assert.rejects(result, { name: "TypeError", message: /no option retries/ });
 });
+
+test("a call without results counts failures instead of throwing", async () => {
+  const sums = await resultOf(async ({ call }, child) => [
+    await call("none", group([]), { results: false }),
+    await call("many", group(Array.from({ length: 1_001 }, (_, n) => child.step(n))), { results: false }),
+  ]);
+  assert.deepEqual(sums, [
+    { succeeded: 0, failed: 0 },
+    { succeeded: 1_000, failed: 1 },
+  ]);
+});

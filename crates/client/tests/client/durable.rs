@@ -77,6 +77,18 @@ async fn children_keep_their_places_across_queues_and_their_failures_can_be_caug
 }
 
 #[tokio::test]
+async fn a_call_without_results_counts_failures() -> Outcome {
+    let ended = ending(|job| async move {
+        let all = group((0..1_001).map(|by| DIVIDE.step(by)));
+        let sums = job.call("all", all.without_results()).await?;
+        assert_eq!((sums.succeeded, sums.failed), (1_000, 1));
+        count(&job).await
+    });
+    assert_eq!(ended.await?, "1");
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_job_waits_visibly_for_a_signal_that_fits() -> Outcome {
     let (app, capture, job) = start(|job| async move {
         assert!(job.wait::<u32>(&["go"]).await.is_err());

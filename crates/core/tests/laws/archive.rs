@@ -200,6 +200,8 @@ impl Twins {
             Command::CancelWorkflow(it) => {
                 self.archiving.machine.workflow(WorkflowId::new(TaskId::new(it.workflow))).is_some()
             }
+            // The leader's scheduler treats all reasons alike.
+            Command::Assign(_) => false,
             _ => true,
         };
         proposal.idempotency.take_if(|_| !is_comparable);
@@ -233,7 +235,9 @@ impl Twins {
             let id = WorkflowId::new(TaskId::new(workflow.first_task));
             // A workflow is gone once its last task in memory is deleted.
             let view = self.archiving.recalled(Some(id)).workflow(id);
-            assert!(view.is_none_or(|view| view == workflow), "{workflow:?}");
+            // An excerpt lacks the tasks that a deleted queue still has.
+            let whole = expected.excerpt(Some(id)).workflow(id);
+            assert!(view.is_none() || view == whole, "{view:?} is not {whole:?}");
         }
         self.archiving.check_contents();
     }

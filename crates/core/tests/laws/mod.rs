@@ -31,7 +31,7 @@ use crate::steps::{Step, large};
 const QUEUES: [&str; 3] = ["a", "b", "c"];
 
 proptest! {
-    #![proptest_config(ProptestConfig { max_shrink_iters: 500, ..crate::config() })]
+    #![proptest_config(ProptestConfig { max_shrink_iters: 500, max_shrink_time: 30_000, ..crate::config() })]
 
     #[test]
     fn every_state_loads_and_every_task_ends(
@@ -154,6 +154,8 @@ fn each_command_is_generated() {
     };
     let mut missing: Vec<Command> = (1..1_000).filter_map(with_tag).collect();
     assert!(missing.iter().any(|it| matches!(it, Command::Import(_))), "{missing:?}");
+    // `Twins` propose it, because it carries rows.
+    missing.retain(|it| !matches!(it, Command::DropArchived(_)));
     let (mut runner, steps) = (TestRunner::new(crate::config()), large::step());
     for _ in 0..100_000 {
         let step = steps.new_tree(&mut runner).expect("no step is filtered").current();

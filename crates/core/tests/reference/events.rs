@@ -51,7 +51,9 @@ impl Reference {
         if let Some(token) = row.token.filter(|_| state != StateName::Succeeded) {
             row.past_leases.get_or_insert_default().tokens.push(token);
         }
-        if row.has_report && matches!(event, EventName::Nacked | EventName::LeaseExpired) {
+        let is_declined = row.past_leases.as_ref().is_some_and(|it| it.declined_token == row.token);
+        let has_failed = matches!(event, EventName::Nacked | EventName::LeaseExpired);
+        if row.has_report && has_failed && !is_declined {
             row.past_leases.get_or_insert_default().is_report_final = true;
         }
         if let Some(past) = row.past_leases.as_mut().filter(|past| past.tokens.len() > 25) {

@@ -45,7 +45,7 @@ async fn a_registration_gets_only_the_leases_of_its_api_key() {
 }
 
 #[tokio::test]
-async fn a_busy_api_key_evicts_only_its_own_results_and_responses() {
+async fn a_busy_api_key_evicts_only_its_own_responses() {
     let limits = Cluster::builder(1).setting("finished_tasks_max", 1_000);
     let (_cluster, client) = start(limits.setting("idempotency_keys_max", 1_000)).await;
     put_key(&client, json!({"produce": ["busy"]})).await;
@@ -62,7 +62,7 @@ async fn a_busy_api_key_evicts_only_its_own_results_and_responses() {
         as_app(&client, "POST", "/v1/writes", Some(writes)).await.expect(200);
     }
     wait::until("the tasks to expire", async || client.count("busy", "ready").await == 0).await;
-    assert_eq!(client.count("busy", "expired").await, 999);
+    assert_eq!(client.count("busy", "expired").await, 3_000);
     assert_eq!(client.count("quiet", "succeeded").await, 1);
     assert_eq!(enqueue().send().await.expect(201), first);
 }

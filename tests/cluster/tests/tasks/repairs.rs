@@ -12,16 +12,16 @@ use super::durable::{append, kill, seen, take};
 /// More tasks than fit in a page.
 const MANY: usize = 11_000;
 
-async fn change(client: &Client, body: Value) -> Value {
+pub(super) async fn change(client: &Client, body: Value) -> Value {
     client.post("/v1/tasks/change", body).await.expect(200)
 }
 
-fn run(client: &Client, line: &str) -> String {
+pub(super) fn run(client: &Client, line: &str) -> String {
     ferry(client.base(), &Vec::from_iter(line.split(' ')), "").ok().stdout
 }
 
 /// Ends all ready tasks of a queue with these fields of a settlement.
-async fn settle_all(client: &Client, queue: &str, fields: &Value) {
+pub(super) async fn settle_all(client: &Client, queue: &str, fields: &Value) {
     loop {
         let leases = client.dequeue(queue, json!({"max": 100})).await;
         let settle = |lease: &ferry_tests::Lease| {

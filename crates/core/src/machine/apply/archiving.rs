@@ -59,6 +59,9 @@ impl ApplyContext<'_> {
         }
         self.begin_part();
         self.shrink_finished(Self::archive_task);
+        if self.changes.records.is_some() {
+            self.adopt_leftovers();
+        }
     }
 
     /// Returns true if later commands can look for a finished task without naming it.

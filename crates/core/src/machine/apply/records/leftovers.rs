@@ -54,7 +54,7 @@ impl ApplyContext<'_> {
         }
     }
 
-    fn adopt_leftovers(&mut self) {
+    pub(in crate::machine::apply) fn adopt_leftovers(&mut self) {
         let changes = self.changes.records.get_or_insert_default();
         for row in changes.new_leftovers.drain(..) {
             changes.changed_leftovers.insert(row.key());

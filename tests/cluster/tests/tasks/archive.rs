@@ -1,0 +1,178 @@
+//! Finished tasks on disk.
+
+use ferry_tests::{Client, Cluster, assert_digests_equal, ferry, wait};
+use serde_json::{Value, json};
+
+use super::durable::{append, column, kill, take};
+use super::repairs::{change, run, settle_all};
+use crate::security::borders::{SECRET, put_key};
+
+const MONTH: u64 = 30 * 86_400_000;
+
+async fn archived(client: &Client) -> usize {
+    client.metric("ferry_archived_tasks").await as usize
+}
+
+/// Runs `count` tasks of the queue `mail` to their success.
+async fn finish(client: &Client, count: usize) -> Vec<String> {
+    let ids = client.enqueue_many("mail", count).await;
+    settle_all(client, "mail", &json!({"action": "ack", "result": "sent"})).await;
+    ids
+}
+
+async fn ids(client: &Client, query: &str) -> Vec<String> {
+    let tasks = client.all_pages("/v1/tasks", "tasks", query).await;
+    tasks.iter().map(|it| it["id"].as_str().expect("an id").to_owned()).collect()
+}
+
+#[tokio::test]
+async fn a_task_reads_the_same_after_a_full_table_has_archived_it() {
+    let mut cluster = Cluster::builder(3).setting("finished_tasks_max", 1_000).start().await;
+    let client = cluster.client(1);
+    let task = json!({
+        "payload": "x".repeat(5_000), "type": "send", "key": "acme", "labels": {"tenant": "acme"},
+        "retry": {"initial_ms": 1},
+    });
+    client.enqueue("mail", task).await;
+    let mut lease = String::new();
+    for (attempt, end, body) in
+        [("first", "nack", json!({"error": "no"})), ("second", "ack", json!({"result": 7}))]
+    {
+        client.wait_for_state("t1", "ready").await;
+        lease = take(&client, "mail").await;
+        append(&client, &lease, json!({"name": attempt, "value": 1})).await;
+        client.settle(&lease, "extend", json!({"report": {"log": [attempt]}})).await.expect(200);
+        client.settle(&lease, end, body).await.expect(200);
+    }
+    let tasks = json!([
+        {"ref": "a", "queue": "mail", "payload": 1},
+        {"ref": "b", "queue": "mail", "payload": 2, "depends_on": ["a"]},
+    ]);
+    client.post("/v1/workflows", json!({"tasks": tasks})).await.expect(201);
+    settle_all(&client, "mail", &json!({"action": "ack", "result": 8})).await;
+    let read = async |client: &Client| {
+        let mut answers = Vec::new();
+        for path in [
+            "tasks/t1",
+            "tasks/t1/history",
+            "tasks/t1/records",
+            "tasks/t1/result",
+            "tasks?type=send",
+            "tasks?key=acme&queue=mail",
+            "tasks?labels=tenant=acme",
+            "workflows",
+            "workflows/w2",
+            "workflows/w2/result",
+        ] {
+            answers.push((path, client.get(&format!("/v1/{path}")).await.expect(200)));
+        }
+        let ack = client.settle(&lease, "ack", json!({})).await;
+        let cancel = client.post("/v1/tasks/t1/cancel", json!({})).await;
+        (answers, ack.status, cancel.status, run(client, "tasks logs t1"))
+    };
+    let before = read(&client).await;
+    assert_eq!((before.1, before.2, archived(&client).await), (200, 409, 0));
+    assert!(before.3.contains("\n  first\n\nAttempt 2"), "{}", before.3);
+
+    let mut all = vec!["t1".to_owned(), "t2".to_owned(), "t3".to_owned()];
+    all.extend(finish(&client, 2_500).await);
+    let client = cluster.kill_leader().await;
+    assert_eq!(read(&client).await, before);
+    assert_eq!((archived(&client).await, client.count("mail", "succeeded").await), (1_503, 2_503));
+    assert_eq!(ids(&client, "&state=succeeded").await, all);
+
+    client.enqueue("next", json!({"payload": 1, "depends_on": ["t1"]})).await;
+    assert_eq!(client.count("next", "ready").await, 1);
+    let copy = json!({"action": "copy", "filter": {"type": "send"}, "max": 5});
+    assert_eq!(change(&client, copy).await["changed"], 1);
+    assert_eq!(client.dequeue_payloads("mail").await, [json!("x".repeat(5_000))]);
+    client.delete("/v1/tasks/t1").await.expect(204);
+    client.get("/v1/tasks/t1").await.expect_problem(404, "task_not_found");
+    for id in cluster.ids() {
+        cluster.restart(id).await;
+    }
+    assert_digests_equal(&cluster).await;
+    client.delete("/v1/queues/mail?force=true").await.expect(204);
+    wait::until("an empty archive", async || archived(&client).await == 0).await;
+}
+
+#[tokio::test]
+async fn the_archive_follows_the_retention_and_is_in_backups_and_exports() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    client.put_queue("mail", json!({"result_retention_ms": MONTH})).await;
+    let all = client.enqueue_many("mail", 1_500).await;
+    let waiting = run(&client, "export");
+    finish(&client, 0).await;
+    assert_eq!(archived(&client).await, all.len());
+    assert_eq!(ids(&client, "&since=2020-01-01T00:00:00Z").await, all);
+    assert_eq!(ids(&client, "&until=2020-01-01T00:00:00Z").await, [""; 0]);
+
+    let backup = cluster.folder().join("backup").display().to_string();
+    run(&client, &format!("backup {backup}"));
+    let export = |from: &str| run(&client, &format!("export --state succeeded{from}"));
+    let lines = export("");
+    assert_eq!(lines.matches("\"sent\"").count(), all.len());
+    let tasks = |text: &str| text.lines().filter(|it| it.contains("\"sent\"")).collect::<String>();
+    assert_eq!(tasks(&export(&format!(" --from {backup}"))), tasks(&lines));
+    // An import knows the archived originals.
+    ferry(client.base(), &["import", "-"], &waiting).ok();
+    assert_eq!(client.count("mail", "ready").await, 0);
+
+    put_key(&client, json!({"manage": ["other"], "read": ["other"], "produce": ["other"]})).await;
+    let stranger = async |method, path, body: Value| {
+        let request = client.request(method, path).json(&body);
+        request.header("authorization", &format!("Bearer {SECRET}")).send().await
+    };
+    assert_eq!(stranger("GET", "/v1/tasks", json!({})).await.expect(200)["tasks"], json!([]));
+    let dependant = json!({"payload": 1, "depends_on": ["t1"]});
+    for (method, path, body) in [
+        ("GET", "/v1/tasks/t1", json!({})),
+        ("GET", "/v1/tasks/t1/result", json!({})),
+        ("DELETE", "/v1/tasks/t1", json!({})),
+        ("POST", "/v1/queues/other/tasks", dependant),
+    ] {
+        let answer = stranger(method, path, body).await;
+        assert!(matches!(answer.status, 403 | 404), "{}", answer.text);
+    }
+
+    let delete = json!({"action": "delete", "filter": {"queue": "mail"}, "max": 1_200});
+    assert_eq!(change(&client, delete).await["changed"], 1_200);
+    assert_eq!(ids(&client, "").await, all[1_200..]);
+    client.put_queue("mail", json!({"result_retention_ms": 1})).await;
+    wait::until("the retention to end", async || archived(&client).await == 0).await;
+    assert_eq!(client.count("mail", "succeeded").await, 0);
+    assert_eq!(client.queue("mail").await["complete_since"], Value::Null);
+}
+
+#[tokio::test]
+async fn an_almost_full_disk_ends_retentions_early_and_lists_say_so() {
+    let disk = nix::sys::statvfs::statvfs(&std::env::temp_dir()).expect("the disk has figures");
+    let reserve = disk.blocks_available() * disk.fragment_size() / 10 * 7;
+    let cluster = Cluster::builder(1).setting("disk_free_min_bytes", reserve as i64).start().await;
+    let client = cluster.client(1);
+    client.put_queue("mail", json!({"result_retention_ms": MONTH})).await;
+    finish(&client, 10).await;
+    wait::until("the archive to shrink", async || archived(&client).await == 0).await;
+    let since = client.queue("mail").await["complete_since"].take();
+    assert_eq!(client.get("/v1/tasks").await.expect(200)["complete_since"], since);
+    let notice = ferry(client.base(), &["tasks"], "").ok().stderr;
+    assert!(notice.contains(since.as_str().expect("a time")), "{notice}");
+    assert!(client.metric("ferry_archive_complete_since_seconds").await > 0.0);
+}
+
+#[tokio::test]
+async fn summed_children_report_once_when_each_has_ended() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    client.enqueue("jobs", json!({"payload": 1})).await;
+    let parent = take(&client, "jobs").await;
+    let tasks = vec![json!({"payload": 1}); 1_000];
+    let call = json!({"name": "all", "queue": "parts", "tasks": tasks, "summed": true});
+    client.settle(&parent, "children", call).await.expect(201);
+    kill(&client, &take(&client, "parts").await).await;
+    client.post("/v1/tasks/t2/retry", json!({})).await.expect(200);
+    settle_all(&client, "parts", &json!({"action": "ack"})).await;
+    let values = column(&client, "/v1/tasks/t1/records", "value").await;
+    assert_eq!(values, json!([null, {"succeeded": 999, "failed": 1}]));
+}
