@@ -42,7 +42,7 @@ pub use import::{DeadLetter, DeadTask, FailedTask, Import, ImportedTask, TaskIde
 pub use limit::{DeleteLimit, LimitScope, LimitSettings, PutLimit, Rate};
 pub(crate) use output::lines;
 pub use output::{NewOutput, OpenStep};
-pub use plan::{Plan, PlannedTask, SkipReason, Skipped, SkippedTask};
+pub use plan::{Plan, PlannedTask, Skipped, SkippedTask, TaskSkipReason};
 pub use queue::{
     Annotation, DelayChange, DeleteQueue, PauseQueue, PutQueue, QueueSettings, RetryPolicy,
 };

@@ -1,7 +1,8 @@
 //! State of all queues and tasks, and the code that changes it.
 //!
 //! The modules build on each other in this order: `task`, `collections`, `workers`, `queue`,
-//! `stats`, `tables`, this file, `archive`, `dead_letter`, `failure_groups`, `leases`, `handled`, `stages`, `select`, `search`, `apply`, `commands`, and last
+//! `stats`, `tables`, this file, `archive`, `dead_letter`, `stages`, `failure_groups`, `leases`,
+//! `handled`, `select`, `search`, `apply`, `commands`, and last
 //! `invariants`, `queues_of`, `explain`, `memory`, `query` and `restore`. Each may use only the ones before
 //! it. [`Machine::apply`] is in `commands`.
 

@@ -389,6 +389,8 @@ fn commands_that_a_release_does_not_know_need_a_higher_level() {
             let commands = entry.proposals.iter().filter_map(|proposal| proposal.command.as_ref());
             let level = commands.filter_map(|command| Some(command.feature()?.level())).max();
             let level = level.max((entry.process != 0).then(|| Feature::Histories.level()));
+            let has_lookup = entry.proposals.iter().any(|it| it.lookup.is_some());
+            let level = level.max(has_lookup.then(|| Feature::Archive.level()));
             let is_new = !released.lines().any(|released| released == format!("{name}: {line}"));
             let is_right = (level > Some(release.level)) == is_new;
             assert!(is_right || release.level < *FORMAT_LEVELS.start(), "{name}: see its feature");

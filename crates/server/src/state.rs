@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use ferry_api::Code;
 use ferry_replica::{Membership, Replica};
-use ferry_types::NodeId;
+use ferry_store::StoreError;
+use ferry_types::{LogIndex, NodeId};
 use hyper::header::HeaderValue;
 use tokio::sync::SetOnce;
 use tokio::time::timeout;
@@ -187,4 +188,18 @@ impl Deref for Services {
     fn deref(&self) -> &NodeServices {
         &self.0
     }
+}
+
+/// Reads the rows that belong to the state at `index`, which can be slightly ahead of the disk.
+pub(crate) async fn read_disk<T: Send + 'static>(
+    services: &Services,
+    request: &ApiRequest,
+    index: LogIndex,
+    read: impl FnOnce(&Replica) -> Result<T, StoreError> + Send + 'static,
+) -> Result<T, ApiError> {
+    let replica = services.replica.clone();
+    replica.applied(index, request.timeout).await?;
+    // If the disk fails, the node stops anyway.
+    let result = tokio::task::spawn_blocking(move || read(&replica)).await;
+    result.ok().and_then(Result::ok).ok_or_else(ApiError::shutting_down)
 }

@@ -196,9 +196,14 @@ fn the_format_page_lists_every_keyspace() {
             | Keyspace::ReleasedLock => {
                 coded.insert((tag(keyspace), "text".into()));
             }
-            Keyspace::Record | Keyspace::Error | Keyspace::History | Keyspace::Output => {
+            Keyspace::Record
+            | Keyspace::Error
+            | Keyspace::History
+            | Keyspace::Output
+            | Keyspace::LaterReport => {
                 coded.insert((tag(keyspace), "u64, u32".into()));
             }
+            Keyspace::Index => drop(coded.insert((tag(keyspace), "u64, u32, u64".into()))),
             Keyspace::Leftover => drop(coded.insert((tag(keyspace), "u8, u64".into()))),
             Keyspace::Wait => drop(coded.insert((tag(keyspace), "u64, u64".into()))),
             Keyspace::Failure => drop(coded.insert((tag(keyspace), "u32, u32".into()))),
@@ -213,6 +218,8 @@ fn the_format_page_lists_every_keyspace() {
             | Keyspace::Events
             | Keyspace::Ended
             | Keyspace::Workflow
+            | Keyspace::Segment
+            | Keyspace::Archived
             | Keyspace::Audit => {
                 coded.insert((tag(keyspace), "u64".into()));
             }

@@ -26,6 +26,7 @@ const UNLISTED: &str = "
     IN_DOUBT_LABEL CYCLE_PATH_MAX DUE_PER_ENTRY_MAX ENTRY_BYTES_MAX ENTRY_COMMANDS_MAX EVICTIONS_PER_INSERT_MAX
     FIRINGS_PER_LOOK_MAX FIRINGS_PER_SCHEDULE_MAX FORWARDED_RETENTION FRAME_BYTES_MAX LARGE_ROW_BYTES
     LEADERS_MAX LEASES_ENDED_PER_ENTRY_MAX LINES_PER_DEQUEUE_MAX LINES_PER_PICK_MAX SEARCH_STEPS_MAX
+    COPY_LABEL MEMORY_RETENTION SEGMENT_TASKS_MAX TASKS_GROUPED_DEFAULT
     HISTORY_BYTES_MAX RECORD_SCOPE_PREFIX SWEPT_TASKS_PER_ENTRY_MAX TASKS_PER_LOOK_MAX WORK_STEPS_MAX";
 
 type Rows = Vec<(&'static str, String)>;
@@ -205,6 +206,7 @@ fn schedules() -> Rows {
 
 fn workflows() -> Rows {
     vec![
+        ("Archived tasks that one request names", count(LOOKED_UP_TASKS_MAX)),
         ("Dependencies of a task outside a workflow", count(DEPENDENCIES_MAX)),
         ("Tasks in a workflow", count(WORKFLOW_TASKS_MAX)),
         ("Dependencies in a workflow, over all its tasks", count(WORKFLOW_DEPENDENCIES_MAX)),
@@ -221,6 +223,7 @@ fn workflows() -> Rows {
 
 fn histories() -> Rows {
     vec![
+        ("Attempts of a task whose logs are kept; the oldest are removed", count(REPORTS_MAX)),
         (
             "Events in the history of a task; the oldest after the enqueue are removed",
             count(HISTORY_MAX),

@@ -58,7 +58,7 @@ fn every_route_accepts_the_query_parameters_that_are_described() {
 /// Error messages list the names in this order.
 #[test]
 fn query_parameters_have_the_order_of_their_declaration() {
-    let names = ["consistency", "min_index", "forward", "queue", "type", "limit"];
+    let names = ["consistency", "min_index", "forward", "queue", "type", "limit", "count_max"];
     assert_eq!(query_parameters(routes::LIST_FAILURES), names);
 }
 

@@ -141,7 +141,9 @@ class Call {
     const { recorder } = this.pass;
     const wanted = this.#missing();
     if (recorder.history.length + wanted.length >= RECORDS_MAX)
-      throw unrecordable(`the ${wanted.length} children of ${titleOf(this.step.id)} exceed ${RECORDS_MAX} records; use { results: false }`);
+      throw unrecordable(
+        `the ${wanted.length} children of ${titleOf(this.step.id)} exceed ${RECORDS_MAX} records; use { results: false }`,
+      );
     const failed = new Map(wanted.map((child) => [child, this.#numberOf(child)]));
     const hadRoom = await recorder.revive(wanted.flatMap((child) => this.#outcomeOf(child)?.record.task ?? []));
     const lost = wanted.filter((child) => this.#numberOf(child) === failed.get(child));
@@ -170,7 +172,11 @@ class Call {
           digests: offered.map((it) => it.digest),
           code: this.#code(),
         };
-        const body = withField(encode({ name, occurrence, value, queue, summed }), "tasks", `[${batch.map((it) => it.item)}]`);
+        const body = withField(
+          encode({ name, occurrence, value, queue, summed }),
+          "tasks",
+          `[${batch.map((it) => it.item)}]`,
+        );
         const hadRoom = await sending(batch[0]?.task.name ?? "", queue, batch.length, (trace) =>
           this.pass.recorder.start(body, trace),
         );

@@ -106,7 +106,8 @@ export class Memory {
   }
 
   #retireChildren(task: Task): void {
-    for (const child of this.#children.get(task) ?? []) if (child.state === "dead" && !this.#parents.get(child)?.sums) child.state = "cancelled";
+    for (const child of this.#children.get(task) ?? [])
+      if (child.state === "dead" && !this.#parents.get(child)?.sums) child.state = "cancelled";
   }
 
   #check(task: Task): void {

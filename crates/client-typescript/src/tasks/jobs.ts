@@ -111,7 +111,10 @@ export class Jobs {
   ): Promise<number> {
     checkNames(options, ["records", "fromStep", "occurrence"]);
     const { records, fromStep, occurrence } = options;
-    return this.#change("retry", { records, ...(fromStep != null && { from_step: fromStep, occurrence, paged: true }) });
+    return this.#change("retry", {
+      records,
+      ...(fromStep != null && { from_step: fromStep, occurrence, paged: true }),
+    });
   }
 
   /** Changes options of the waiting and dead jobs. Returns their number. */

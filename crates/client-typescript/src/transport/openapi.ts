@@ -31,6 +31,15 @@ export interface Api {
         spread: string;
     };
     /**
+     * @description The events for which a durable step can wait.
+     *
+     *     - `signal`: A signal.
+     *     - `children`: The outcomes of children.
+     *     - `sleep`: Only a time.
+     * @enum {string}
+     */
+    Awaited: "signal" | "children" | "sleep";
+    /**
      * @description The rule for missed firings: those during a pause, and those more than 30 seconds late.
      *
      *     - `outages`: Enqueue one task for the latest firing that an outage has missed, and skip those of a pause.
@@ -40,7 +49,38 @@ export interface Api {
      * @enum {string}
      */
     CatchUp: "outages" | "none" | "latest" | "all";
-    /** @description The response to `POST /v1/tasks/change`. */
+    /** @description The body of `POST /v1/tasks/change`. */
+    ChangeTasksRequest: {
+        /** @description The change. Without a `state` in the filter, it selects the states to which it applies. */
+        action: Api["TaskAction"];
+        /** @description Counts the tasks without changing them, as if all queues had room. Default: `false`. */
+        dry_run?: boolean | null;
+        /** @description The tasks to change. At least one field must be set. */
+        filter: Api["TaskFilter"];
+        /** @description For `retry`: the durable step from which each task runs again. */
+        from_step?: string | null;
+        /**
+         * Format: int64
+         * @description The maximum number of tasks to change, oldest first. By default, all.
+         */
+        max?: number | null;
+        /**
+         * Format: int64
+         * @description The number of earlier steps with the name `from_step`. By default, 0.
+         */
+        occurrence?: number | null;
+        /** @description The `next_page_token` of the previous response. Each page needs its own idempotency key. */
+        page_token?: string | null;
+        /** @description Responds after at most 10,000 tasks, with a `next_page_token` if there may be more. */
+        paged?: boolean | null;
+        /** @description For `retry` and `move`: the fate of the records of tasks whose failure was handled. By default, such tasks are skipped. */
+        records?: Api["OldRecords"] | null;
+        /** @description For `set`: the new values. */
+        set?: Api["TaskChanges"] | null;
+        /** @description For `move`: the target. By default, each task returns to the queue in which it died. */
+        to?: Api["QueueName"] | null;
+    };
+    /** @description The response to `POST /v1/tasks/change`. Its numbers include those of earlier pages. */
     ChangedTasks: {
         /**
          * Format: int64
@@ -49,9 +89,15 @@ export interface Api {
         changed: number;
         /** @description In a dry run, up to 10 of these tasks. */
         examples?: Api["TaskId"][];
+        /** @description With `paged`, the `page_token` with which the change goes on; left out at its end. */
+        next_page_token?: string;
         /** @description The matching tasks that were left alone; left out if there are none. */
         skipped?: Api["Skipped"];
-        /** @description `queue_full` if a queue became full before all tasks were retried; otherwise left out. */
+        /** @description Up to 10 of these tasks for each field of `skipped`. */
+        skipped_examples?: {
+            [key: string]: Api["TaskId"][];
+        };
+        /** @description `queue_full` if a queue became full before all tasks were changed; otherwise left out. */
         stopped?: Api["ProblemCode"];
     };
     /** @description The body of `POST /v1/leases/{lease}/children`. */
@@ -65,6 +111,8 @@ export interface Api {
         occurrence?: number | null;
         /** @description The queue of the children. */
         queue: Api["QueueName"];
+        /** @description True to count all of them as one child, which succeeds when each has ended once. Its result is `{"succeeded": N, "failed": N}`. A task can so have millions of children. */
+        summed?: boolean | null;
         /** @description The children. They can have no dependencies, and their unique keys only `reject`. */
         tasks: Api["NewTask"][];
         /** @description The value of the record: any JSON value of up to 1 MiB. */
@@ -372,6 +420,31 @@ export interface Api {
         /** @description The worker that sent the heartbeat. */
         worker: Api["WorkerName"];
     };
+    /** @description The tasks of a queue that share a key. */
+    KeyDocument: {
+        /** @description The numbers of its unfinished and dead tasks. The other states are not counted. */
+        counts: Api["StateCounts"];
+        /** @description The key. */
+        key: string;
+        /** @description The limits that name the key. Only administrators see them. */
+        limits?: Api["LimitName"][];
+        /**
+         * Format: date-time
+         * @description The time at which that task was enqueued.
+         */
+        oldest_enqueued_at?: string;
+        /** @description The oldest of these tasks. */
+        oldest_task?: Api["TaskId"];
+        /** @description True while none of its tasks are leased. */
+        paused: boolean;
+    };
+    /** @description The keys of a queue: the paused ones, and then those with the most tasks. */
+    KeyList: {
+        /** @description Up to `limit` keys. */
+        keys: Api["KeyDocument"][];
+        /** @description True if the keys may have more tasks, because there are too many tasks or keys to count. */
+        partly_counted?: boolean;
+    };
     /** @description Up to 64 labels: keys of 1 to 128 bytes, values of up to 256 bytes of UTF-8. */
     Labels: {
         [key: string]: string;
@@ -408,6 +481,11 @@ export interface Api {
      * @example l42.7
      */
     LeaseId: string;
+    /**
+     * @description Name of a limit: 1 to 80 of the characters `A-Z a-z 0-9 . _ -`, at least one of them not a dot.
+     * @example payment-provider
+     */
+    LimitName: string;
     /** @description Reports a failure. */
     NackSettlement: {
         /** @constant */
@@ -527,6 +605,14 @@ export interface Api {
         /** @description The options of its type that do not apply to this task: `max_attempts`, `max_lost_leases`, `retry`, `lease_ms`, `time_limit_ms`, `ttl_ms` or `handlers`. Those of the queue apply instead. */
         without?: string[] | null;
     };
+    /**
+     * @description The fate of the records of a dead task that runs again.
+     *
+     *     - `keep`: The task continues with them, as after a failure handler that only reports.
+     *     - `discard`: The task runs from its start with a new job key, as after a handler that has undone its steps.
+     * @enum {string}
+     */
+    OldRecords: "keep" | "discard";
     /**
      * @description The reaction of an enqueue if another task of the queue owns its unique key. With `return` and `replace`, the request also needs the permission `read`, because the response contains the existing task.
      *
@@ -690,6 +776,11 @@ export interface Api {
          * @description The size of all unfinished tasks in bytes, as `max_bytes` counts it.
          */
         bytes: number;
+        /**
+         * Format: date-time
+         * @description Set if a full disk has ended retentions early. Tasks that finished before this time may be missing. Left out in responses that change the queue.
+         */
+        complete_since?: string;
         /** @description The number of tasks in each state. */
         counts: Api["StateCounts"];
         /**
@@ -699,6 +790,8 @@ export interface Api {
         oldest_ready_age_ms?: number;
         /** @description True while the queue is paused, so that none of its tasks are leased. Default: `false`. */
         paused: boolean;
+        /** @description The keys for which it is paused. Left out without the permission `read`, and in responses that change the queue. */
+        paused_keys?: string[];
         /** @description The name of the queue, as in `/v1/queues/{queue}`. */
         queue: Api["QueueName"];
         /** @description The current throughput. Left out in responses that change an existing queue, because a repeated write returns the first response. */
@@ -833,6 +926,11 @@ export interface Api {
         omitted?: boolean | null;
         /** @description The state in which the child has ended; left out if it was deleted. */
         state?: Api["TaskState"] | null;
+        /**
+         * Format: int64
+         * @description The number of tasks that count as this one child, if they were started with `summed`.
+         */
+        summed?: number | null;
         /** @description The id of that child. An import leaves it out, because ids differ between clusters. */
         task?: Api["TaskId"] | null;
         /** @description Any JSON value. In an outcome, the result of the child. */
@@ -1100,9 +1198,34 @@ export interface Api {
         failure_tasks: number;
         /**
          * Format: int64
+         * @description Tasks whose target the API key may not use. Default: `0`.
+         */
+        forbidden: number;
+        /**
+         * Format: int64
          * @description Dead tasks whose failure a handler or a parent has dealt with. See `records`. Default: `0`.
          */
         handled: number;
+        /**
+         * Format: int64
+         * @description Tasks that cannot be copied, because their input came from a workflow. Default: `0`.
+         */
+        needs_workflow: number;
+        /**
+         * Format: int64
+         * @description Tasks without a record of `from_step`. A plain retry runs that step. Default: `0`.
+         */
+        no_such_step: number;
+        /**
+         * Format: int64
+         * @description Dead letters whose own queue is full. Default: `0`.
+         */
+        queue_full: number;
+        /**
+         * Format: int64
+         * @description Tasks whose state does not allow the change, such as leased ones. Default: `0`.
+         */
+        wrong_state: number;
     };
     /** @description A firing that enqueued no task. */
     SkippedFiring: {
@@ -1226,9 +1349,36 @@ export interface Api {
      *     - `retry`: Retries dead tasks. They get all their attempts again.
      *     - `run_now`: Makes scheduled and retrying tasks ready.
      *     - `delete`: Deletes tasks that are not leased.
+     *     - `set`: Changes the options of waiting and dead tasks.
+     *     - `copy`: Enqueues a copy of each succeeded task, whose steps all run again. Needs `since`, `max_age_ms` or `max`, and the permissions `read` and `produce`. With a `state`, also for cancelled and expired tasks.
+     *     - `move`: Moves ready, retrying and dead tasks out of the queue of the filter.
      * @enum {string}
      */
-    TaskAction: "cancel" | "retry" | "run_now" | "delete";
+    TaskAction: "cancel" | "retry" | "run_now" | "delete" | "set" | "copy" | "move";
+    /** @description New options for tasks. Those that are left out do not change. */
+    TaskChanges: {
+        /**
+         * Format: int64
+         * @description Like `run_at`, in milliseconds from now.
+         */
+        delay_ms?: number | null;
+        /** @description The maximum number of failed attempts; 0 means no limit. */
+        max_attempts?: number | null;
+        /** @description The priority, from 0 (lowest) to 9 (highest). */
+        priority?: number | null;
+        /** @description The backoff after later failures. */
+        retry?: Api["RetryPolicy"] | null;
+        /**
+         * Format: date-time
+         * @description The earliest time to run. Dead tasks are then skipped.
+         */
+        run_at?: string | null;
+        /**
+         * Format: int64
+         * @description The maximum duration of an attempt, in milliseconds.
+         */
+        time_limit_ms?: number | null;
+    };
     /** @description The options that the tasks of a type have, unless their calls set others. */
     TaskDefaults: {
         /** @description The duration of a lease, in milliseconds. */
@@ -1440,6 +1590,51 @@ export interface Api {
         /** @description The id of the workflow, if the task belongs to one. */
         workflow?: Api["WorkflowId"];
     };
+    /** @description A filter for tasks. A task must match all given fields. */
+    TaskFilter: {
+        /** @description Only tasks whose last error contains this text. */
+        error?: string | null;
+        /** @description Only tasks whose last error belongs to this group of `GET /v1/failures`. */
+        failure?: Api["FailureId"] | null;
+        /** @description Only tasks with this key. */
+        key?: string | null;
+        /** @description Only tasks with all of these labels. */
+        labels?: Api["Labels"] | null;
+        /**
+         * Format: int64
+         * @description Only tasks that have been in their state for at most this time, in milliseconds.
+         */
+        max_age_ms?: number | null;
+        /**
+         * Format: int64
+         * @description Only tasks that have been in their state for at least this time, in milliseconds.
+         */
+        min_age_ms?: number | null;
+        /** @description Only the children of this task. */
+        parent?: Api["TaskId"] | null;
+        /** @description Only tasks of this queue. */
+        queue?: Api["QueueName"] | null;
+        /**
+         * Format: date-time
+         * @description Only tasks that entered their state at this time or later.
+         */
+        since?: string | null;
+        /** @description Only tasks in this state. */
+        state?: Api["TaskState"] | null;
+        /** @description Only tasks of this type. */
+        type?: string | null;
+        /** @description Only the task that owns this unique key. Needs `queue`. */
+        unique?: string | null;
+        /**
+         * Format: date-time
+         * @description Only tasks that entered their state before this time.
+         */
+        until?: string | null;
+        /** @description Only tasks that wait for this in a durable step. */
+        waits_for?: Api["Awaited"] | null;
+        /** @description Only tasks that this worker has leased. */
+        worker?: Api["WorkerName"] | null;
+    };
     /**
      * @description Id of a task. Treat it as opaque.
      * @example t42
@@ -1447,6 +1642,11 @@ export interface Api {
     TaskId: string;
     /** @description A page of tasks. */
     TaskList: {
+        /**
+         * Format: date-time
+         * @description Set if a full disk has ended retentions early. Tasks that finished before this time may be missing.
+         */
+        complete_since?: string;
         /** @description The number of matching tasks in each state; left out without `counts=true`. */
         counts?: Api["StateCounts"];
         /** @description The `page_token` of the next page; left out on the last page. */
@@ -1458,7 +1658,7 @@ export interface Api {
          * @description The number of payloads that this request has searched; left out without a search.
          */
         payloads_searched?: number;
-        /** @description The tasks with their payloads. There can be fewer than `limit` although more pages follow, if the payloads are large or the query searches payloads or errors. */
+        /** @description The tasks with their payloads. There can be fewer than `limit` although more pages follow, if the payloads are large or the query searches payloads, errors or the archive. */
         tasks: Api["TaskDocument"][];
     };
     /**

@@ -20,7 +20,7 @@ pub struct PlannedTask {
     #[prost(uint64, tag = "1")]
     pub task: u64,
     /// The reason to leave it alone.
-    #[prost(enumeration = "SkipReason", optional, tag = "2")]
+    #[prost(enumeration = "TaskSkipReason", optional, tag = "2")]
     pub skip: Option<i32>,
     /// Its retry from a step.
     #[prost(message, optional, boxed, tag = "3")]
@@ -41,7 +41,7 @@ impl Plan {
 /// A reason why an operation leaves a matching task alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
 #[repr(i32)]
-pub enum SkipReason {
+pub enum TaskSkipReason {
     /// It is a failure task, or a descendant of one.
     FailureTask = 0,
     /// It is dead, and its failure was handled.
@@ -58,7 +58,7 @@ pub enum SkipReason {
     NeedsWorkflow = 6,
 }
 
-/// Numbers of matching tasks that an operation has left alone, by [`SkipReason`].
+/// Numbers of matching tasks that an operation has left alone, by [`TaskSkipReason`].
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Skipped {
     /// Failure tasks and their descendants.
@@ -107,7 +107,7 @@ pub struct SkippedTask {
     #[prost(uint64, tag = "1")]
     pub task: u64,
     /// Why it was left alone.
-    #[prost(enumeration = "SkipReason", tag = "2")]
+    #[prost(enumeration = "TaskSkipReason", tag = "2")]
     pub reason: i32,
 }
 

@@ -10,7 +10,9 @@ use crate::{Feature, StateName};
 impl Machine {
     /// Returns the group of failures to which the last error of a task belongs.
     pub fn failure_of_task(&self, id: TaskId) -> Option<FailureId> {
-        self.group_of(self.known_task(id)?)
+        let task = self.known_task(id)?;
+        let stored = self.group_of(task).filter(|group| self.failures.find(*group).is_some());
+        stored.or_else(|| self.failures_of(task).next())
     }
 
     /// An error without a row of its own belongs to the sum of its type.

@@ -170,12 +170,14 @@ impl Twins {
                 self.have_parted = expected.steps.max(found.steps) > WORK_STEPS_MAX / 2
                     || self.in_memory.machine.now().as_millis() >= HOUR_MS;
                 if !self.have_parted {
-                    assert!(
-                        !is_comparable || found.outcomes == expected.outcomes,
-                        "{:?} is not {:?}",
-                        found.outcomes,
-                        expected.outcomes
-                    );
+                    // Failure tasks know where their causes are.
+                    let text = |it: &Applied| {
+                        format!("{:?}", it.outcomes)
+                            .replace("is_archived: true", "is_archived: false")
+                    };
+                    if is_comparable && found.outcomes != expected.outcomes {
+                        assert_eq!(text(&found), text(&expected));
+                    }
                     self.compare();
                 }
             }

@@ -4,7 +4,7 @@ use std::hash::Hasher;
 
 use ferry_core::command::{
     ChangeTask, ChangeTasks, DeleteLimit, LimitScope, LimitSettings, PauseQueue, PutLimit,
-    SkipReason, SkippedTask, TaskAction, TaskFilter,
+    SkippedTask, TaskAction, TaskFilter, TaskSkipReason,
 };
 use ferry_core::rejection::{TaskNotFound, WrongState};
 use ferry_core::reply::{QueuePaused, Swept, TaskChanged};
@@ -158,7 +158,7 @@ impl Reference {
             return Err(not_found(queue));
         }
         let mut swept = Swept::default();
-        let skip = |swept: &mut Swept, task, reason: SkipReason| {
+        let skip = |swept: &mut Swept, task, reason: TaskSkipReason| {
             *swept.skipped.get_or_insert_default().counts_mut()[reason as usize] += 1;
             SkippedTask { task, reason: reason.into() }.add_to(&mut swept.examples);
         };
@@ -169,7 +169,7 @@ impl Reference {
                 && matches(task, filter)
                 && !has_state_for(task, change)
         });
-        wrong.for_each(|task| skip(&mut swept, task.row.id, SkipReason::WrongState));
+        wrong.for_each(|task| skip(&mut swept, task.row.id, TaskSkipReason::WrongState));
         let max = change.max.map_or(usize::MAX, |max| usize::try_from(max).unwrap_or(usize::MAX));
         let tasks = self.tasks.iter().filter(|task| !task.is_queue_deleted());
         let found = tasks.filter(|task| self.is_changeable(task, change) && matches(task, filter));
@@ -205,7 +205,7 @@ impl Reference {
                 }
             };
             if changed.is_err() && skips_full {
-                skip(&mut swept, id, SkipReason::QueueFull);
+                skip(&mut swept, id, TaskSkipReason::QueueFull);
             }
             done += u64::from(changed.is_ok());
             full = full.or(changed.err());

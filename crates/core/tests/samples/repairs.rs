@@ -1,6 +1,6 @@
 use ferry_core::command::{
     ChangeTask, ChangeTasks, Enqueue, LimitSettings, PauseQueue, Plan, PlannedTask, RetryFrom,
-    RetryPolicy, SkipReason, Skipped, SkippedTask, TaskAction,
+    RetryPolicy, Skipped, SkippedTask, TaskAction, TaskSkipReason,
 };
 use ferry_core::reply::Swept;
 use ferry_core::{Command, Entry, Proposal};
@@ -24,7 +24,7 @@ pub(super) fn check(golden: &mut Golden) {
     };
     let tasks = vec![PlannedTask {
         task: 964,
-        skip: Some(SkipReason::NeedsWorkflow.into()),
+        skip: Some(TaskSkipReason::NeedsWorkflow.into()),
         retry: Some(RetryFrom { task: 964, ..RetryFrom::default() }.into()),
         copy: Some(Enqueue { queue: "q".into(), ..Enqueue::default() }.into()),
     }];
@@ -41,7 +41,7 @@ pub(super) fn check(golden: &mut Golden) {
     }
     let mut skipped = Skipped::default();
     skipped.counts_mut().into_iter().zip(966..).for_each(|(field, count)| *field = count);
-    let examples = vec![SkippedTask { task: 973, reason: SkipReason::NoSuchStep.into() }];
+    let examples = vec![SkippedTask { task: 973, reason: TaskSkipReason::NoSuchStep.into() }];
     golden.check((
         "reply-swept-reasons",
         Swept { skipped: Some(skipped), examples, ..Swept::default() },

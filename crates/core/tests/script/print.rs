@@ -250,12 +250,8 @@ fn rows(changes: &[Change]) -> Vec<String> {
             Change::PutLeftover(_) | Change::DeleteLeftover(_) => unreachable!("no script has any"),
             Change::PutReport(row) => add("report t", row.task, String::new()),
             Change::DeleteReport(id, _) => add("-report t", id.get(), String::new()),
-            Change::PutArchived(_)
-            | Change::DeleteArchived(_)
-            | Change::PutSegment(_)
-            | Change::DeleteSegment(_) => {
-                panic!("scripts have no archive")
-            }
+            Change::PutArchived(_) | Change::DeleteArchived(_) => panic!("there is no archive"),
+            Change::PutSegment(_) | Change::DeleteSegment(_) => panic!("there is no archive"),
             Change::PutIdempotency(row) => add("cached reply ", row.id, String::new()),
             Change::DeleteIdempotency(id) => add("-cached reply ", *id, String::new()),
             Change::PutEnded(row) => {
@@ -398,8 +394,7 @@ pub(crate) fn counts(counts: &StateCounts) -> String {
     let StateCounts { succeeded, dead, cancelled, expired, .. } = *counts;
     let unfinished = [scheduled, blocked, ready, leased, retrying];
     let all = unfinished.into_iter().chain([succeeded, dead, cancelled, expired]);
-    let all = StateName::ALL.into_iter().zip(all);
-    let some = all.filter(|(_, count)| *count > 0);
+    let some = StateName::ALL.into_iter().zip(all).filter(|(_, count)| *count > 0);
     let text: Vec<String> = some.map(|(state, count)| format!("{count} {state}")).collect();
     if text.is_empty() { "empty".into() } else { text.join(", ") }
 }

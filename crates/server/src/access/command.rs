@@ -10,8 +10,8 @@ use std::time::Duration;
 use ferry_api::CheckedDequeue;
 use ferry_api::routes::Access;
 use ferry_core::command::{
-    ChangeTasks, Command, Dequeue, Enqueue, NewTask, OnConflict, Operation, SkipReason, Step,
-    TaskAction,
+    ChangeTasks, Command, Dequeue, Enqueue, NewTask, OnConflict, Operation, Step, TaskAction,
+    TaskSkipReason,
 };
 use ferry_core::rejection::{OperationRefused, TaskNotFound, WorkerNotFound, WorkflowNotFound};
 use ferry_core::reply::Refused;
@@ -20,10 +20,9 @@ use ferry_replica::Replica;
 use ferry_types::{Permission, TaskId, WorkflowId};
 
 use super::{Grants, view};
-use crate::operations::read_disk;
 use crate::request::ApiRequest;
 use crate::response::ApiError;
-use crate::state::Services;
+use crate::state::{Services, read_disk};
 
 /// Checks that the caller may propose a command. Also adds the name of the caller to the
 /// registration of a worker, and to a dequeue in the name of one.
@@ -239,7 +238,7 @@ impl CommandCheck<'_> {
         }
         for planned in change.plan.iter_mut().flat_map(|plan| &mut plan.tasks) {
             if planned.retry.take_if(|retry| self.retry_from(retry.task).is_err()).is_some() {
-                planned.set_skip(SkipReason::Forbidden);
+                planned.set_skip(TaskSkipReason::Forbidden);
             }
         }
         if let Some(queue) = &change.to {

@@ -7,11 +7,10 @@ use ferry_replica::Replica;
 use ferry_types::limits::{PAGE_MAX, SWEPT_TASKS_PER_ENTRY_MAX};
 use ferry_types::{LogIndex, Permission, TaskId, WorkflowId};
 
-use super::read::read_disk;
 use crate::access::{self, Grants};
 use crate::request::ApiRequest;
 use crate::response::ApiError;
-use crate::state::Services;
+use crate::state::{Services, read_disk};
 
 /// Like [`access::view`], but the state has this task even if it is archived. It then has no others.
 pub(crate) async fn view_task<T>(

@@ -6,11 +6,10 @@ use ferry_core::{Machine, TaskView};
 use ferry_types::{LogIndex, Permission, TaskId};
 
 use super::SearchStep;
-use super::read::read_disk;
 use crate::access::Grants;
 use crate::request::ApiRequest;
 use crate::response::ApiError;
-use crate::state::Services;
+use crate::state::{Services, read_disk};
 
 /// Completes the task in a reply. That may be a stored one, so an error that was replaced since is
 /// left out.

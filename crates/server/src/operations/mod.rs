@@ -38,7 +38,7 @@ pub(crate) use event_stream::TaskEventStream;
 pub(crate) use find_tasks::find_tasks;
 pub(crate) use leader_router::{LeaderRouter, RequestKind};
 pub(crate) use lease_holders::LeaseHolders;
-pub(crate) use read::{prepare_local_read, prepare_read, read_disk, respond, respond_with_page};
+pub(crate) use read::{prepare_local_read, prepare_read, respond, respond_with_page};
 pub(crate) use records::read_records;
 pub(crate) use stall::{note_stall, until_stalled};
 pub(crate) use stay::Wait;

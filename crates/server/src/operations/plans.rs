@@ -1,16 +1,15 @@
 //! Adds to the plan of a bulk step what only the disk has: payloads to copy, and the steps of tasks.
 
 use ferry_core::TaskView;
-use ferry_core::command::{Enqueue, Plan, PlannedTask, RetryFrom, SkipReason};
+use ferry_core::command::{Enqueue, Plan, PlannedTask, RetryFrom, TaskSkipReason};
 use ferry_core::row::RecordSpan;
 use ferry_types::limits::ENTRY_BYTES_MAX;
 use ferry_types::{LogIndex, QueueName, TaskId};
 
-use super::read_disk;
 use super::records::locate_step;
 use crate::request::ApiRequest;
 use crate::response::ApiError;
-use crate::state::Services;
+use crate::state::{Services, read_disk};
 use crate::translate;
 
 /// Size of the records that one step reads, unless a single task has more.
@@ -77,7 +76,7 @@ pub(super) async fn add_retries(
                 bytes += step.len() + size_of_val(&retry.children[..]);
                 task.retry = Some(Box::new(retry));
             } else {
-                task.set_skip(SkipReason::NoSuchStep);
+                task.set_skip(TaskSkipReason::NoSuchStep);
             }
         }
         Ok(planned)
@@ -106,7 +105,7 @@ fn records_to_read(
                     found.push((at, queue, index, span));
                     sum += u64::from(machine.record_bytes(id));
                 }
-                None => plan.tasks[at].set_skip(SkipReason::WrongState),
+                None => plan.tasks[at].set_skip(TaskSkipReason::WrongState),
             }
         }
         (index, found)

@@ -2,8 +2,6 @@ use std::time::Duration;
 
 use axum::response::Response;
 use ferry_core::{Machine, Rejection};
-use ferry_replica::Replica;
-use ferry_store::StoreError;
 use ferry_types::LogIndex;
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
@@ -122,20 +120,6 @@ pub(crate) async fn prepare_local_read(
         replica.applied(index, remaining()).await?;
     }
     Ok(Freshness { age_max: is_stale.then(|| replica.staleness()) })
-}
-
-/// Reads the rows that belong to the state at `index`, which can be slightly ahead of the disk.
-pub(crate) async fn read_disk<T: Send + 'static>(
-    services: &Services,
-    request: &ApiRequest,
-    index: LogIndex,
-    read: impl FnOnce(&Replica) -> Result<T, StoreError> + Send + 'static,
-) -> Result<T, ApiError> {
-    let replica = services.replica.clone();
-    replica.applied(index, request.timeout).await?;
-    // If the disk fails, the node stops anyway.
-    let result = tokio::task::spawn_blocking(move || read(&replica)).await;
-    result.ok().and_then(Result::ok).ok_or_else(ApiError::shutting_down)
 }
 
 /// The query parameters `consistency` and `min_index`.

@@ -8,10 +8,9 @@ use ferry_core::row::RecordSpan;
 use ferry_core::{Command, StateName};
 use ferry_types::{LeaseId, LeaseToken, LogIndex, TaskId, record_names};
 
-use super::read_disk;
 use crate::request::ApiRequest;
 use crate::response::ApiError;
-use crate::state::Services;
+use crate::state::{Services, read_disk};
 use crate::{access, translate};
 
 /// Number of steps that the error for an unknown one names.

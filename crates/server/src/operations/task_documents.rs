@@ -4,10 +4,9 @@ use ferry_core::{StateName, TaskView};
 use ferry_replica::Replica;
 use ferry_types::{LogIndex, TaskId, limits};
 
-use super::read::read_disk;
 use crate::request::ApiRequest;
 use crate::response::ApiError;
-use crate::state::Services;
+use crate::state::{Services, read_disk};
 use crate::translate;
 
 /// A usual task in a response, without its payload and its result.

@@ -322,3 +322,8 @@ fn set_time(body: &str) -> Read {
 fn transfer(body: &str) -> Read {
     debug_text(parse::<api::TransferLeader>(body)?.check())
 }
+
+fn changes(body: &str) -> Read {
+    let request = api::ChangeTaskRequest::from(parse::<api::TaskChanges>(body)?);
+    debug_text(request.check(Timestamp::from_millis(0)))
+}

@@ -21,12 +21,12 @@ use hyper::StatusCode;
 
 use super::writes::Write;
 use crate::operations::{
-    TypedCommand, existing_task_document, find_tasks, prepare_read, propose_with, read_disk,
-    task_document, view_task, with_errors,
+    TypedCommand, existing_task_document, find_tasks, prepare_read, propose_with, task_document,
+    view_task, with_errors,
 };
 use crate::request::{ApiRequest, Page, PathParam};
 use crate::response::{ApiError, Exit};
-use crate::state::Services;
+use crate::state::{Services, read_disk};
 use crate::translate::{self, TaskSearch};
 
 /// `POST /v1/queues/{queue}/tasks`: returns 201 when a majority of the nodes has stored the tasks.

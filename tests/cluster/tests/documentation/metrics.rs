@@ -31,7 +31,7 @@ const SECTIONS: &[(&str, &[&str], &str)] = &[
     ),
     ("Consensus", &["ferry_raft", "ferry_format", "ferry_log"], "`group` is always 1."),
     ("Time", &["ferry_time", "ferry_clock"], ""),
-    ("Disk and memory", &["ferry_disk", "ferry_memory"], ""),
+    ("Disk and memory", &["ferry_disk", "ferry_memory", "ferry_archive"], ""),
     ("Backups", &["ferry_last_backup"], ""),
     (
         "Security",

@@ -62,7 +62,7 @@ async fn a_task_reads_the_same_after_a_full_table_has_archived_it() {
             "tasks?labels=tenant=acme",
             "workflows",
             "workflows/w2",
-            "workflows/w2/result",
+            "workflows/w2/results",
         ] {
             answers.push((path, client.get(&format!("/v1/{path}")).await.expect(200)));
         }
@@ -139,7 +139,11 @@ async fn the_archive_follows_the_retention_and_is_in_backups_and_exports() {
     let delete = json!({"action": "delete", "filter": {"queue": "mail"}, "max": 1_200});
     assert_eq!(change(&client, delete).await["changed"], 1_200);
     assert_eq!(ids(&client, "").await, all[1_200..]);
-    client.put_queue("mail", json!({"result_retention_ms": 1})).await;
+    let shorten = async |query| {
+        client.put(&format!("/v1/queues/mail{query}"), json!({"result_retention_ms": 1})).await
+    };
+    assert!(shorten("").await.expect(412).to_string().contains("would delete 300"));
+    shorten("?force=true").await.expect(200);
     wait::until("the retention to end", async || archived(&client).await == 0).await;
     assert_eq!(client.count("mail", "succeeded").await, 0);
     assert_eq!(client.queue("mail").await["complete_since"], Value::Null);

@@ -27,7 +27,11 @@ NO_ROOM_MS = 1_000
 def digest_of_child(child: Child) -> str:
     """Returns the digest of the type and the payload."""
     if isinstance(child, Batch):
-        return child.digest()
+        first, prefix = child.steps[0], f"{child.task.name}\n"
+        # Payloads with something like a nonce differ in each pass.
+        if child.task.step(*first.args, **first.kwargs)._payload != first._payload:
+            return digest_of(len(child.steps), prefix)
+        return digest_of(json.loads(b"[%s]" % b",".join(it._payload for it in child.steps)), prefix)
     return digest_of(json.loads(child._payload), f"{child.task.name}\n")
 
 

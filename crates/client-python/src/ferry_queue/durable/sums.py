@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import json
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from ferry_queue.durable.identity import digest_of
 from ferry_queue.transport.batches import TASKS_MAX
 
 if TYPE_CHECKING:
@@ -42,14 +40,6 @@ class Batch:
     def encode(self) -> bytes:
         """Returns the JSON of its jobs."""
         return b",".join(it.encode() for it in self.steps)
-
-    def digest(self) -> str:
-        """Returns the digest of the type and the payloads."""
-        first, prefix = self.steps[0], f"{self.task.name}\n"
-        # Payloads with something like a nonce differ in each pass.
-        if self.task.step(*first.args, **first.kwargs)._payload != first._payload:
-            return digest_of(len(self.steps), prefix)
-        return digest_of(json.loads(b"[%s]" % b",".join(it._payload for it in self.steps)), prefix)
 
 
 def batches_of(steps: Sequence[Child]) -> Iterator[Batch]:

@@ -10,7 +10,7 @@ use ferry_types::limits::{DUE_PER_ENTRY_MAX, SWEPT_TASKS_PER_ENTRY_MAX};
 
 use self::progress::Progress;
 use self::skips::Targets;
-use crate::command::{ChangeTask, ChangeTasks, OldRecords, SkipReason, Sweep, TaskAction};
+use crate::command::{ChangeTask, ChangeTasks, OldRecords, Sweep, TaskAction, TaskSkipReason};
 use crate::event::EventName;
 use crate::machine::Machine;
 use crate::machine::apply::ApplyContext;
@@ -87,7 +87,7 @@ impl ApplyContext<'_> {
                 }
                 Err(rejection) => {
                     if skips_full {
-                        progress.skip(id.get(), SkipReason::QueueFull);
+                        progress.skip(id.get(), TaskSkipReason::QueueFull);
                     }
                     full = full.or(Some(rejection));
                 }

@@ -86,6 +86,7 @@ pub(super) fn cases() -> Vec<Case> {
         case("SetTime", "{FIELDS}", "", "", set_time),
         case("LimitMatch", r#"{"match": {FIELDS}, "max_concurrency": 1}"#, MATCH, "match.", limit),
         case("ChangeTasksRequest", "{FIELDS}", CHANGE, "", change_tasks),
+        case("TaskChanges", "{FIELDS}", r#""priority": 1, "max_attempts": 1"#, "", changes),
         case("TaskFilter", r#"{"filter": {FIELDS}}"#, "", "filter.", redrive),
     ]
 }

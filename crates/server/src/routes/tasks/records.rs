@@ -15,10 +15,10 @@ use hyper::StatusCode;
 
 use super::traceparent;
 use crate::access::{self, Grants};
-use crate::operations::{Wait, prepare_read, propose, read_disk, read_records, view_task};
+use crate::operations::{Wait, prepare_read, propose, read_records, view_task};
 use crate::request::{ApiRequest, PathParam};
 use crate::response::{ApiError, Exit};
-use crate::state::Services;
+use crate::state::{Services, read_disk};
 use crate::translate;
 
 /// The records that a request asks for.

@@ -10,10 +10,10 @@ use ferry_types::{LeaseId, LogIndex, Permission, WorkflowId};
 
 use super::{find, last_task};
 use crate::access;
-use crate::operations::{prepare_read, read_disk, results_bytes_max, view_task, view_workflow};
+use crate::operations::{prepare_read, results_bytes_max, view_task, view_workflow};
 use crate::request::{ApiRequest, Page, PathParam};
 use crate::response::{ApiError, Exit};
-use crate::state::Services;
+use crate::state::{Services, read_disk};
 use crate::translate;
 
 /// `GET /v1/workflows/{workflow}/results`.

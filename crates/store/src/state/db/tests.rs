@@ -39,10 +39,13 @@ fn check_reads(db: &Db, model: &Model, key: &[u8]) {
     let of_type = model.clone().into_iter().filter(|(other, _)| other[0] == key[0]);
     let of_type: Vec<_> = of_type.collect();
     let after = of_type.iter().filter(|(other, _)| &other[..] >= key);
-    let found = db.range(key, Direction::Forward, usize::MAX, 3).expect("the rows are readable");
+    let found = db
+        .range(key, &[key[0], 255, 255, 255], Direction::Forward, usize::MAX, 3)
+        .expect("the rows are readable");
     assert!(found.iter().eq(after.take(3)), "{found:?}");
     let before = of_type.iter().rev().filter(|(other, _)| &other[..] <= key);
-    let found = db.range(key, Direction::Reverse, 2, usize::MAX).expect("the rows are readable");
+    let found =
+        db.range(&key[..1], key, Direction::Reverse, 2, usize::MAX).expect("the rows are readable");
     assert!(found.iter().eq(before.take(2)), "{found:?}");
 }
 

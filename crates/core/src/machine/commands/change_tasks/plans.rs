@@ -7,7 +7,9 @@ use prost::Message;
 
 use super::{Progress, Targets};
 use crate::Rejection;
-use crate::command::{ChangeTasks, Enqueue, NewTask, Plan, PlannedTask, SkipReason, TaskOptions};
+use crate::command::{
+    ChangeTasks, Enqueue, NewTask, Plan, PlannedTask, TaskOptions, TaskSkipReason,
+};
 use crate::machine::Machine;
 use crate::machine::apply::{ApplyContext, ITEM_STEPS};
 use crate::machine::search::Found;
@@ -111,7 +113,7 @@ impl ApplyContext<'_> {
                     return Ok(progress.into_reply(Some(planned.task.saturating_sub(1))));
                 }
                 Err(full @ Rejection::QueueFull(_)) => return progress.finish(None, Some(full)),
-                Err(_) => progress.skip(planned.task, SkipReason::WrongState),
+                Err(_) => progress.skip(planned.task, TaskSkipReason::WrongState),
             }
         }
         Ok(progress.into_reply(plan.next))

@@ -1,6 +1,6 @@
 //! Counts what one step of a bulk operation changes and skips.
 
-use crate::command::{ChangeTasks, SkipReason, SkippedTask, Sweep};
+use crate::command::{ChangeTasks, SkippedTask, Sweep, TaskSkipReason};
 use crate::machine::Machine;
 use crate::reply::Swept;
 use crate::{Feature, Rejection};
@@ -24,8 +24,8 @@ impl Progress {
         self.max.is_some_and(|max| self.sweep.done >= max)
     }
 
-    pub(super) fn skip(&mut self, task: u64, reason: SkipReason) {
-        self.denied |= reason == SkipReason::Forbidden;
+    pub(super) fn skip(&mut self, task: u64, reason: TaskSkipReason) {
+        self.denied |= reason == TaskSkipReason::Forbidden;
         if self.counts_skips {
             *self.sweep.skipped.get_or_insert_default().counts_mut()[reason as usize] += 1;
             SkippedTask { task, reason: reason.into() }.add_to(&mut self.examples);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ferry_types::{Permission, TaskId};
 
-use crate::command::{ChangeTasks, OldRecords, SkipReason, TaskAction};
+use crate::command::{ChangeTasks, OldRecords, TaskAction, TaskSkipReason};
 use crate::machine::Machine;
 use crate::machine::apply::ApplyContext;
 use crate::machine::task::Task;
@@ -21,13 +21,13 @@ impl Machine {
         (id, task): (TaskId, &Task),
         command: &ChangeTasks,
         targets: &mut Targets,
-    ) -> Option<SkipReason> {
+    ) -> Option<TaskSkipReason> {
         let is_copy = command.action() == TaskAction::Copy;
         if !self.changeable_states(command).contains(&task.state().name())
             || task.is_dead() && command.set.as_ref().is_some_and(|it| !it.suits_dead_tasks())
             || is_copy && task.has_lease()
         {
-            return Some(SkipReason::WrongState);
+            return Some(TaskSkipReason::WrongState);
         }
         let (drops, revives) = match command.action() {
             _ if !self.has(Feature::Compensation) => (false, false),
@@ -42,16 +42,16 @@ impl Machine {
         if drops && !is_named && task.is_within_handler() && task.takes_records()
             || is_copy && (task.is_within_handler() || task.failed().is_some())
         {
-            Some(SkipReason::FailureTask)
+            Some(TaskSkipReason::FailureTask)
         } else if revives
             // A retry from a step discards records, too.
             && (is_handled(command.records()) || command.plan.is_some() && is_handled(OldRecords::Discard))
         {
-            Some(SkipReason::Handled)
+            Some(TaskSkipReason::Handled)
         } else if is_copy && task.workflow().is_some() && !task.depends_on().is_empty() {
-            Some(SkipReason::NeedsWorkflow)
+            Some(TaskSkipReason::NeedsWorkflow)
         } else {
-            self.is_forbidden((id, task), command, targets).then_some(SkipReason::Forbidden)
+            self.is_forbidden((id, task), command, targets).then_some(TaskSkipReason::Forbidden)
         }
     }
 
