@@ -13,7 +13,7 @@ const WORKER = `
   import { appendFileSync } from "node:fs";
   import { setTimeout } from "node:timers/promises";
   import { NonRetryableError } from "ferry-queue";
-  ferry.task({ name: "gamble", async run(n, { attempt }) {
+  ferry.task({ name: "gamble", retry: { attempts: 3, delay: 10 }, async run(n, { attempt }) {
     const [luck, time] = createHash("sha256").update(["${SEED}", n, attempt].join()).digest();
     await setTimeout(time % 20);
     const fate = luck < 5 ? "fatal" : luck < 80 ? "error" : "fine";
