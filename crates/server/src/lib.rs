@@ -14,7 +14,6 @@
 //! queues are in `ferry-core`. [`offline`] serves the commands that need no running node.
 
 mod access;
-mod archive_keeper;
 mod budget;
 mod config;
 mod credentials;

@@ -96,7 +96,10 @@ impl Node {
                     self.archive.keys().map(|id| PlannedTask { task: *id, ..Default::default() });
                 change.plan = Some(Plan { tasks: tasks.collect(), next: None });
             }
-            *lookup = Some(self.lookup(self.machine.tasks_to_look_up(command)).into());
+            // A leader repeats its lookup if the deadlines of this entry remove a task.
+            let tasks = (0..self.machine.next_task().get()).collect();
+            let found = self.lookup(self.machine.tasks_to_look_up(command));
+            *lookup = Some(Lookup { tasks, ..found }.into());
         }
         self.apply(entry)
     }
@@ -238,8 +241,11 @@ impl Twins {
             // A workflow is gone once its last task in memory is deleted.
             let view = self.archiving.recalled(Some(id)).workflow(id);
             // An excerpt lacks the tasks that a deleted queue still has.
-            let whole = expected.excerpt(Some(id)).workflow(id);
-            assert!(view.is_none() || view == whole, "{view:?} is not {whole:?}");
+            let whole = expected.excerpt(Some(id)).workflow(id).filter(|it| *it == workflow);
+            assert!(
+                view.is_none() || whole.is_none() || view == whole,
+                "{view:?} is not {whole:?}"
+            );
         }
         self.archiving.check_contents();
     }

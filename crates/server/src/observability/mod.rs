@@ -1,5 +1,6 @@
 //! Logs, metrics, time series, and the monitoring of disk space and memory.
 
+mod archive_keeper;
 pub(crate) mod ballast;
 mod budget_keeper;
 pub(crate) mod history;

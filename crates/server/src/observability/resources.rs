@@ -125,7 +125,7 @@ impl ResourceMonitor {
                 biased;
                 () = self.keep_measuring(&replica) => {}
                 () = super::budget_keeper::run(&self, &replica) => {}
-                () = crate::archive_keeper::run(&self, &replica) => {}
+                () = super::archive_keeper::run(&self, &replica) => {}
         }
     }
 

@@ -54,7 +54,7 @@ const SERVER: Layers = Layers {
         &["request"],
         &["config", "forwarder", "key_catch_up", "retried", "rollbacks", "translate"],
         &["credentials", "hosts", "observability", "workers"],
-        &["archive_keeper", "offline", "schedules"],
+        &["offline", "schedules"],
         &["state"],
         &["access"],
         &["http", "operations"],

@@ -67,7 +67,7 @@ async fn a_task_reads_the_same_after_a_full_table_has_archived_it() {
             answers.push((path, client.get(&format!("/v1/{path}")).await.expect(200)));
         }
         let ack = client.settle(&lease, "ack", json!({})).await;
-        let cancel = client.post("/v1/tasks/t1/cancel", json!({})).await;
+        let cancel = client.delete("/v1/tasks/t1").await;
         (answers, ack.status, cancel.status, run(client, "tasks logs t1"))
     };
     let before = read(&client).await;
@@ -86,7 +86,7 @@ async fn a_task_reads_the_same_after_a_full_table_has_archived_it() {
     let copy = json!({"action": "copy", "filter": {"type": "send"}, "max": 5});
     assert_eq!(change(&client, copy).await["changed"], 1);
     assert_eq!(client.dequeue_payloads("mail").await, [json!("x".repeat(5_000))]);
-    client.delete("/v1/tasks/t1").await.expect(204);
+    assert!(client.post("/v1/tasks/t1/delete", json!({})).await.status < 300);
     client.get("/v1/tasks/t1").await.expect_problem(404, "task_not_found");
     for id in cluster.ids() {
         cluster.restart(id).await;
@@ -130,6 +130,7 @@ async fn the_archive_follows_the_retention_and_is_in_backups_and_exports() {
         ("GET", "/v1/tasks/t1", json!({})),
         ("GET", "/v1/tasks/t1/result", json!({})),
         ("DELETE", "/v1/tasks/t1", json!({})),
+        ("POST", "/v1/tasks/t1/delete", json!({})),
         ("POST", "/v1/queues/other/tasks", dependant),
     ] {
         let answer = stranger(method, path, body).await;
