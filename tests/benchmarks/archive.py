@@ -54,7 +54,9 @@ def measure(node: Node, state: Path, times: list[float]) -> dict[str, float]:
         if not times:
             return row
         count = node.count("succeeded")
-        row["disk for a task, bytes"] = sum(it.stat().st_size for it in state.rglob("*.sst")) / count
+        row["disk for a task, bytes"] = (
+            sum(it.stat().st_size for it in state.rglob("*.sst")) / count
+        )
         ids = (random.randint(1, count) for _ in range(3_000))
         row["by id, p99 ms"] = p99(read_ms(node, f"/v1/tasks/t{it}") for it in ids)
         moments = [datetime.fromtimestamp(it, UTC) for it in random.choices(times[:-9], k=20)]

@@ -139,7 +139,7 @@ def test_a_copy_needs_the_permissions_to_read_and_to_produce(ferry):
     copy = {"action": "copy", "filter": {"queue": "sms"}, "max": 1}
     for extra in ["read"], ["produce"], ["read", "produce"]:
         caller = "-".join(extra)
-        ferry.add_key(caller, manage=["sms"], **dict.fromkeys(extra, ["sms"]))
+        ferry.add_key(caller, manage=["sms"], **{it: ["sms"] for it in extra})
         for dry_run in True, False:
             answer = ferry.send("POST", "/v1/tasks/change", copy | {"dry_run": dry_run}, caller)
             assert answer.status == (200 if len(extra) == 2 else 403)

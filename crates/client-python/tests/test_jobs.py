@@ -75,7 +75,9 @@ def test_jobs_run_again_from_a_step_or_as_copies(ferry_node, caplog):
     rate["tax"] = 2
     assert app.jobs(since=start).retry(from_step="rate") == 1
     assert (jobs[1].result(TIMEOUT), sorted(calls)) == (4, [0, 8])
-    assert f"1 jobs without a record of that step; a plain retry runs it: {jobs[0].id}" in caplog.text
+    assert (
+        f"1 jobs without a record of that step; a plain retry runs it: {jobs[0].id}" in caplog.text
+    )
     assert app.jobs(since=start, until=start + timedelta(seconds=1)).copy() == 0
     assert app.jobs(since=start).copy() == 1
     assert app.jobs(labels={"copy_of": jobs[1].id}).first().result(TIMEOUT) == 4

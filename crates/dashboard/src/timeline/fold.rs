@@ -93,6 +93,7 @@ impl<'a> Records<'a> {
                 Method::Run => self.run(group),
                 Method::Sleep => self.sleep(&self.all[group[0]]),
                 Method::Wait => self.wait(group, &mut taken),
+                Method::Call if self.all[group[0]].summed.is_some() => self.summed_call(group),
                 Method::Call => self.call(group),
             };
             row.records.splice(..0, group.iter().copied());
@@ -233,6 +234,30 @@ impl<'a> Records<'a> {
         let mut ids = children.iter().filter_map(|child| child.1);
         let children = ids.by_ref().take(LISTED_MAX).collect();
         Row { detail, records, children, more_children: ids.count(), ..row }
+    }
+
+    /// The records of a call without results count batches, and only those that have ended have sums.
+    fn summed_call(&self, group: &[usize]) -> Row {
+        let (first, last) = (&self.all[group[0]], group[group.len() - 1]);
+        let batches = self.children(group);
+        let outcomes = || batches.iter().filter_map(|batch| batch.2);
+        let sum = |name| outcomes().filter_map(|it| it.field::<u64>(name)).sum::<u64>();
+        let started: u64 = group.iter().filter_map(|at| self.all[*at].summed).map(u64::from).sum();
+        let [started, succeeded, failed] =
+            [started, sum("succeeded"), sum("failed")].map(format::count);
+        let detail = format!("{started} started; counted: {succeeded} succeeded, {failed} failed");
+        // Further batches may wait for room until the task has gone on.
+        let is_news =
+            |it: &RecordDocument| matches!(it.kind, RecordKind::Outcome | RecordKind::Signal);
+        let has_gone_on =
+            self.task.state == TaskState::Succeeded || !self.all[last + 1..].iter().all(is_news);
+        let row = match outcomes().map(|it| it.at).max() {
+            Some(end) if has_gone_on && outcomes().count() == batches.len() => {
+                row("call", first, "ended", end)
+            }
+            _ => self.open("call", first),
+        };
+        Row { detail, records: self.call(group).records, ..row }
     }
 
     /// Returns the children of a call with their outcomes, in the order of their states.

@@ -180,4 +180,6 @@ async fn summed_children_report_once_when_each_has_ended() {
     settle_all(&client, "parts", &json!({"action": "ack"})).await;
     let values = column(&client, "/v1/tasks/t1/records", "value").await;
     assert_eq!(values, json!([null, {"succeeded": 999, "failed": 1}]));
+    let steps = run(&client, "tasks steps t1");
+    assert!(steps.contains("1,000 started; counted: 999 succeeded, 1 failed"), "{steps}");
 }

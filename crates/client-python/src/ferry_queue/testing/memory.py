@@ -70,7 +70,9 @@ class Memory:
         if task["id"] in self._parents:
             parent, number = self._parents.pop(task["id"])
             if sums := self._sums.get((parent["id"], number)):
-                sums.update({"left": -1, "succeeded" if task["state"] == "succeeded" else "failed": 1})
+                sums.update(
+                    {"left": -1, "succeeded" if task["state"] == "succeeded" else "failed": 1}
+                )
                 if sums["left"]:
                     return
                 result = {name: sums[name] for name in Sums._fields}
