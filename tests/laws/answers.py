@@ -7,6 +7,7 @@ from generator import Request
 from history import Law
 from subject import HOUR, UNFINISHED, Answer, number, without
 
+ARCHIVED = ("succeeded", "cancelled", "expired")
 # A stored response lacks these fields of a task. A repetition takes them from the present task.
 READ_AGAIN = {"payload", "payload_base64", "result", "report"}
 READ_AGAIN |= {"labels", "locks", "depends_on", "resources", "selector", "traceparent"}
@@ -82,7 +83,8 @@ class Repetitions(Law):
             return
         # A dequeue leaves out the tasks that have gone, or got another payload.
         old, new = ([delivery(it) for it in answer.body["tasks"]] for answer in (first, again))
-        kept = [it for it in old if delivery(self.history.tasks.get(it[0], {}))[:3] == it[:3]]
+        held = {name: it for name, it in self.history.tasks.items() if it["state"] not in ARCHIVED}
+        kept = [it for it in old if delivery(held.get(it[0], {}))[:3] == it[:3]]
         self.require(all(it[:2] + it[3:] in [o[:2] + o[3:] for o in old] for it in new), what)
         self.require(all(it in new for it in kept), what)
         self.require(again.body.get("settled") == first.body.get("settled"), what)

@@ -228,6 +228,7 @@ impl Command {
             {
                 Some(Feature::Sums)
             }
+            Self::Import(all) if !all.copies.is_empty() => Some(Feature::Archive),
             Self::DropArchived(_) => Some(Feature::Archive),
             Self::PauseQueue(pause) if pause.key.is_some() => Some(Feature::PausedKeys),
             Self::ChangeTask(change) if change.has_options() => Some(Feature::Repairs),

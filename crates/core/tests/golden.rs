@@ -266,6 +266,7 @@ fn check_recovery(golden: &mut Golden) {
         wake: None,
     };
     let import = Import {
+        copies: Vec::new(),
         tasks: vec![task],
         is_workflow: true,
         create_queues: true,

@@ -45,6 +45,7 @@ impl Test {
     /// Returns the id of each task, and whether it existed.
     fn import(&mut self, is_workflow: bool, tasks: Vec<ImportedTask>) -> Result<Ids, Rejection> {
         let import = Command::Import(Import {
+            copies: Vec::new(),
             tasks,
             is_workflow,
             create_queues: true,

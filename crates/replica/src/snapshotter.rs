@@ -27,7 +27,8 @@ const SHORTAGE_INTERVAL: Duration = Duration::from_secs(5);
 /// only those since the previous snapshot are kept.
 ///
 /// While a follower still needs the log since the previous snapshot, the next snapshot is delayed,
-/// but only until this part of the log is `bytes` bytes larger than the previous snapshot.
+/// until this part of the log has a tenth of the size of that snapshot. For a follower that has just
+/// got one, it is delayed until that part is `bytes` bytes larger than the snapshot.
 #[derive(Clone)]
 pub(crate) struct Snapshotter {
     pub(crate) raft: Raft,
@@ -54,6 +55,8 @@ impl Snapshotter {
                 let kept = if is_large(now) { entries.saturating_sub(1) } else { u64::MAX };
                 let purged = now.index.get().saturating_sub(self.entries_kept.min(kept));
                 (is_large(now) || entries >= self.entries)
+                    && (now.bytes - last.bytes >= snapshot_bytes / 10
+                        || !self.has_follower_before(purged))
                     && (now.bytes - last.bytes >= bytes_max
                         || !self.receivers.need(purged, &self.raft))
             });

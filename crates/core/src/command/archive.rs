@@ -64,6 +64,7 @@ impl Command {
                 }
             }
             Self::Import(all) => {
+                all.copies.iter().for_each(|id| visit(*id));
                 let dependencies = all.tasks.iter().flat_map(|it| &it.original_dependencies);
                 let originals = all.tasks.iter().map(|it| &it.original);
                 originals.chain(dependencies).for_each(|it| visit(it.task));

@@ -16,6 +16,10 @@ pub struct Import {
     /// Options of the new workflow. Not set if all of them have their defaults.
     #[prost(message, optional, boxed, tag = "4")]
     pub workflow_options: Option<Box<WorkflowOptions>>,
+    /// The tasks that earlier imports have added for the same originals. The leader names them, because
+    /// they may be archived.
+    #[prost(uint64, repeated, tag = "5")]
+    pub copies: Vec<u64>,
 }
 
 /// A task of an import.

@@ -131,9 +131,10 @@ impl ChangeTasks {
         Some(from.after + 1)
     }
 
-    /// Returns true if archived tasks can change.
+    /// Returns true if archived tasks can change, or count as skipped.
     pub fn reaches_archive(&self) -> bool {
         matches!(self.action(), TaskAction::Delete | TaskAction::Copy)
+            || self.filter.state().is_archived() && self.per_second.is_none()
     }
 
     /// Returns the queue if the command deletes its tasks without a further filter or a maximum.

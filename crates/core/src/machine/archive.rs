@@ -9,11 +9,11 @@ use ferry_types::{QueueName, TaskId, Timestamp, WorkflowId};
 
 use super::Machine;
 use super::queue::Queue;
-use super::tables::Term;
-use crate::command::{QueueSettings, TaskFilter};
+use super::tables::{NO_SEGMENT, Term};
+use crate::command::{Import, QueueSettings, TaskFilter};
 use crate::rejection::StateCounts;
 use crate::row::{ArchivedRow, SegmentRow};
-use crate::{Command, Direction};
+use crate::{Command, Direction, Feature};
 
 /// The parts of the index that can have the tasks of a filter.
 #[derive(Clone, Debug)]
@@ -131,6 +131,22 @@ impl Machine {
         let search =
             self.archive_search(&TaskFilter::default(), Direction::Ascending, ids, |_| true);
         search.filter(|_| row.is_none_or(|row| row.gone.finished() > 0))
+    }
+
+    /// Returns the earlier copies of an import's tasks that are in memory, and the searches for others.
+    pub fn copies_of(&self, import: &Import) -> (Vec<u64>, Vec<ArchiveSearch>) {
+        let tasks = || import.tasks.iter().filter(|_| self.has(Feature::Archive));
+        let in_memory = tasks().flat_map(|it| {
+            let queue = self.queues.number(&it.task.queue);
+            let in_queue = queue.and_then(|queue| self.tasks.copies.last(queue, it.original));
+            [in_queue, self.tasks.copies.last_anywhere(it.original)]
+        });
+        let searches = tasks().filter(|_| !self.segments.is_empty()).map(|it| ArchiveSearch {
+            term: Term::CopyOf(it.original).number(),
+            segments: vec![(NO_SEGMENT, 0..=u64::MAX)],
+            direction: Direction::Descending,
+        });
+        (in_memory.flatten().map(TaskId::get).collect(), searches.collect())
     }
 
     /// Returns the tasks of a command that the leader must look for in the archive, sorted.

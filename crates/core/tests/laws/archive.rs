@@ -96,8 +96,16 @@ impl Node {
                     self.archive.keys().map(|id| PlannedTask { task: *id, ..Default::default() });
                 change.plan = Some(Plan { tasks: tasks.collect(), next: None });
             }
+            if let Command::Import(import) = command {
+                let searches = self.machine.copies_of(import).1;
+                let is_found = |row: &&ArchivedRow| {
+                    row.terms().any(|it| searches.iter().any(|s| (s.segments[0].0, s.term) == it))
+                };
+                import.copies =
+                    self.archive.values().filter(is_found).map(|it| it.task.id).collect();
+            }
             // A leader repeats its lookup if the deadlines of this entry remove a task.
-            let tasks = (0..self.machine.next_task().get()).collect();
+            let tasks = (0..self.machine.next_task().get() + 5_000).collect();
             let found = self.lookup(self.machine.tasks_to_look_up(command));
             *lookup = Some(Lookup { tasks, ..found }.into());
         }

@@ -1,5 +1,5 @@
 use ferry_core::command::{
-    DropArchived, FailedTask, Lookup, Record, RunNow, StartChildren, TableLimits,
+    DropArchived, FailedTask, Import, Lookup, Record, RunNow, StartChildren, TableLimits,
 };
 use ferry_core::rejection::{Deferred, StateCounts};
 use ferry_core::row::{
@@ -21,11 +21,13 @@ pub(super) fn check(golden: &mut Golden) {
     let drop = DropArchived { segment: 982, lookup: lookup.clone(), is_last: true, is_early: true };
     let record = Record { summed: 984, ..Record::default() };
     let start = StartChildren { record, ..StartChildren::default() };
+    let import = Import { copies: vec![981], ..Import::default() };
     let looked_up =
         Proposal { lookup: Some(lookup.into()), ..Command::RunNow(RunNow { task: 981 }).into() };
     let limits = TableLimits { memory_retention_ms: Some(985), ..TableLimits::default() };
     for (name, proposal) in [
         ("command-drop-archived", Command::DropArchived(drop.into()).into()),
+        ("command-import-copies", Command::Import(import).into()),
         ("command-start-summed-children", Command::StartChildren(start.into()).into()),
     ] {
         golden.check((name, Entry { proposals: vec![proposal], ..tick().1 }));

@@ -88,7 +88,13 @@ fn import() -> impl Strategy<Value = Command> {
             };
             let mut tasks: Vec<_> = tasks.into_iter().enumerate().rev().map(imported).collect();
             tasks.reverse();
-            Command::Import(Import { tasks, is_workflow, create_queues, workflow_options: options })
+            Command::Import(Import {
+                copies: Vec::new(),
+                tasks,
+                is_workflow,
+                create_queues,
+                workflow_options: options,
+            })
         },
     )
 }

@@ -58,7 +58,11 @@ impl State {
         Ok((rows, last.map(TaskId::new)))
     }
 
-    fn search_index(&self, search: &ArchiveSearch, max: usize) -> Result<Vec<u64>, StoreError> {
+    /// Like [`Self::search_archive`], but returns only the ids.
+    ///
+    /// # Errors
+    /// The database has failed; stop the node.
+    pub fn search_index(&self, search: &ArchiveSearch, max: usize) -> Result<Vec<u64>, StoreError> {
         let (db, mut found) = (self.db(), Vec::new());
         let position = |id: &u64| search.direction.position(TaskId::new(*id));
         for (segment, ids) in &search.segments {

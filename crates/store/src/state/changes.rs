@@ -130,7 +130,7 @@ fn add(table: &mut Memtable, change: &Change) {
 }
 
 fn index_keys(row: &ArchivedRow) -> impl Iterator<Item = [u8; 21]> {
-    row.terms().map(|term| index_key(row.segment, term, row.task.id))
+    row.terms().map(|(segment, term)| index_key(segment, term, row.task.id))
 }
 
 fn encoded(message: &impl Message) -> Bytes {

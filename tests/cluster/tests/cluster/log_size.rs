@@ -37,6 +37,29 @@ async fn a_long_lease_does_not_prevent_log_truncation() {
 }
 
 #[tokio::test]
+async fn a_short_absence_costs_no_transfer_of_a_large_state() {
+    let builder = Cluster::builder(3).setting("snapshot_entries", 10);
+    let mut cluster = builder.setting("log_entries_kept", 0).start().await;
+    let leader = cluster.leader().await;
+    let (client, away) = (cluster.client(leader), cluster.others(leader)[0]);
+    let noise = || std::iter::repeat_with(fastrand::alphanumeric).take(100_000).collect::<String>();
+    for _ in 0..40 {
+        client.enqueue("mail", json!({"payload": noise()})).await;
+    }
+    ferry_tests::assert_digests_equal(&cluster).await;
+    let transfers =
+        |cluster: &mut Cluster| cluster.node(leader).log().matches("sending a snapshot").count();
+    let before = transfers(&mut cluster);
+    cluster.node(away).kill();
+    for _ in 0..100 {
+        client.enqueue("mail", json!({"payload": 1})).await;
+    }
+    cluster.restart(away).await;
+    assert_eq!(cluster.client(away).count("mail", "ready").await, 140);
+    assert_eq!(transfers(&mut cluster), before);
+}
+
+#[tokio::test]
 async fn an_idle_cluster_writes_nothing() {
     let mut cluster = Cluster::start(3).await;
     let client = cluster.client(cluster.leader().await);

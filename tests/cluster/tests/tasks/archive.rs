@@ -1,5 +1,6 @@
 //! Finished tasks on disk.
 
+use ferry_client::tasks::{App, BoxError, Task, group};
 use ferry_tests::{Client, Cluster, assert_digests_equal, ferry, wait};
 use serde_json::{Value, json};
 
@@ -118,6 +119,13 @@ async fn the_archive_follows_the_retention_and_is_in_backups_and_exports() {
     // An import knows the archived originals.
     ferry(client.base(), &["import", "-"], &waiting).ok();
     assert_eq!(client.count("mail", "ready").await, 0);
+    let other = Cluster::builder(1).setting("memory_retention_ms", 0).start().await;
+    let copies = other.client(1);
+    for again in ["1", "2"] {
+        ferry(copies.base(), &["import", "-", "--again", again], &waiting).ok();
+        finish(&copies, 0).await;
+        assert_eq!(archived(&copies).await, 1_500, "an import knows the archived copies");
+    }
 
     put_key(&client, json!({"manage": ["other"], "read": ["other"], "produce": ["other"]})).await;
     let stranger = async |method, path, body: Value| {
@@ -137,6 +145,8 @@ async fn the_archive_follows_the_retention_and_is_in_backups_and_exports() {
         assert!(matches!(answer.status, 403 | 404), "{}", answer.text);
     }
 
+    let set = run(&client, "tasks set --queue mail --state succeeded --priority 1");
+    assert!(set.starts_with("changed 0 tasks\nskipped 1,500 tasks"), "{set}");
     let delete = json!({"action": "delete", "filter": {"queue": "mail"}, "max": 1_200});
     assert_eq!(change(&client, delete).await["changed"], 1_200);
     assert_eq!(ids(&client, "").await, all[1_200..]);
@@ -182,4 +192,26 @@ async fn summed_children_report_once_when_each_has_ended() {
     assert_eq!(values, json!([null, {"succeeded": 999, "failed": 1}]));
     let steps = run(&client, "tasks steps t1");
     assert!(steps.contains("1,000 started; counted: 999 succeeded, 1 failed"), "{steps}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rust_job_gets_the_sums_of_more_children_than_it_has_records() -> Result<(), BoxError> {
+    const WHOLE: Task<(), [u64; 2]> = Task::new("whole");
+    const PART: Task<u32, u32> = Task::new("part");
+    let cluster = Cluster::start(1).await;
+    cluster.client(1).put_queue("jobs", json!({"max_attempts": 1})).await;
+    let app = App::builder("jobs", ())
+        .client(ferry_client::Client::builder().server(cluster.client(1).base()).build()?)
+        .task(
+            PART.run(|_, n| async move { 1_u32.checked_div(n % 5_000).ok_or("division by zero") }),
+        )
+        .task(WHOLE.run(|job, ()| async move {
+            let parts = group((0..10_500).map(|n| PART.step(n))).without_results();
+            let sums = job.call("parts", parts).await?;
+            Ok::<_, BoxError>([sums.succeeded, sums.failed])
+        }))
+        .build()?;
+    tokio::spawn(app.worker().run());
+    assert_eq!(app.enqueue(WHOLE.step(())).await?.result().await?, [10_497, 3]);
+    Ok(())
 }

@@ -68,7 +68,6 @@ impl ApplyContext<'_> {
     fn is_needed(&self, id: TaskId, task: &Task) -> bool {
         task.kept_by_queue_since().is_none()
             || task.active_unique_key().is_some() && task.unique_until() > Some(self.machine.now())
-            || task.links().is_some_and(|links| links.imported_from.is_some())
             || task.has_handler() && task.durable().is_some_and(|it| it.children > 0)
             || self.machine.ended.contains_key(&id)
             || self.machine.leftovers.contains_key(&(LeftoverRow::CHILDREN, id.get()))

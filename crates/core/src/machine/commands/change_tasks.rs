@@ -171,11 +171,11 @@ impl ApplyContext<'_> {
 }
 
 impl Machine {
-    /// Returns true for a deletion of several tasks, some of which may be archived.
+    /// Returns true for a change of several tasks, some of which may be archived.
     pub fn needs_plan(&self, command: &ChangeTasks) -> bool {
         let from = Progress::new(self, command).sweep;
         let range = [from.after, from.before.saturating_sub(1)].map(|id| Some(TaskId::new(id)));
-        command.action() == TaskAction::Delete
+        command.reaches_archive()
             && command.only_task().is_none()
             && self.archive_search(&command.filter, Direction::Ascending, range, |_| true).is_some()
     }

@@ -23,7 +23,7 @@ type Substitutes = Vec<Option<TaskId>>;
 impl ApplyContext<'_> {
     /// Adds all tasks that the cluster lacks or none, within the bounds of their queues (I7).
     pub(crate) fn import(&mut self, command: Import) -> Result<Enqueued, Rejection> {
-        let Import { mut tasks, is_workflow, create_queues, workflow_options } = command;
+        let Import { mut tasks, is_workflow, create_queues, workflow_options, .. } = command;
         let records =
             tasks.iter_mut().map(|it| (std::mem::take(&mut it.records), it.wake)).collect();
         let first_task = self.machine.counters.next_task;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::StateName;
-use crate::command::TaskFilter;
+use crate::command::{TaskFilter, TaskIdentity};
 use crate::machine::collections::FixedHash;
 use crate::row::{ArchivedRow, SegmentRow};
 
@@ -68,7 +68,11 @@ pub(crate) enum Term<'a> {
     Label(&'a str, &'a str),
     Unique(&'a str),
     Parent(u64),
+    /// An import cannot tell the segment of a copy, so this term has [`NO_SEGMENT`].
+    CopyOf(TaskIdentity),
 }
+
+pub(crate) const NO_SEGMENT: u64 = 0;
 
 impl<'a> Term<'a> {
     /// Returns the term that probably selects the fewest tasks.
@@ -99,14 +103,15 @@ impl<'a> Term<'a> {
             Self::Label(name, value) => hash(2).text(name).text(value),
             Self::Unique(key) => hash(3).text(key),
             Self::Parent(id) => hash(4).number(id),
+            Self::CopyOf(original) => hash(5).number(original.task).number(original.enqueued_at_ms),
         };
         hash.finish() as u32 | 1 << 31
     }
 }
 
 impl ArchivedRow {
-    /// Returns the numbers of the terms under which the index has the task.
-    pub fn terms(&self) -> impl Iterator<Item = u32> {
+    /// Returns the numbers of the segments and terms under which the index has the task.
+    pub fn terms(&self) -> impl Iterator<Item = (u64, u32)> {
         let (task, options) = (&self.task, &self.task.options);
         let timed = options.unique.as_ref().filter(|it| it.until_ms.is_some());
         let terms = [
@@ -119,6 +124,8 @@ impl ArchivedRow {
             task.durable.as_ref().filter(|it| it.parent > 0).map(|it| Term::Parent(it.parent)),
         ];
         let labels = options.labels.iter().map(|(name, value)| Term::Label(name, value));
-        terms.into_iter().flatten().chain(labels).map(Term::number)
+        let copy = options.imported_from.as_deref().map(|it| (NO_SEGMENT, Term::CopyOf(*it)));
+        let own = terms.into_iter().flatten().chain(labels).map(|term| (self.segment, term));
+        own.chain(copy).map(|(segment, term)| (segment, term.number()))
     }
 }

@@ -19,7 +19,7 @@ mod wards;
 mod workflows;
 
 pub(crate) use api_keys::ApiKeys;
-pub(crate) use archive::{Segments, Term};
+pub(crate) use archive::{NO_SEGMENT, Segments, Term};
 pub(crate) use attributes::Attribute;
 pub(crate) use audit_log::AuditLog;
 pub(crate) use failures::{Failure, Failures, failure_id, sum_id, without_numbers};

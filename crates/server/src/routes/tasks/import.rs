@@ -25,7 +25,8 @@ pub(in crate::routes) async fn post(
             tasks.map(|(index, task)| imported(&services, index, task)).collect();
         let create_queues = services.config.auto_create_queues;
         let workflow_options = import.workflow_options.and_then(translate::workflow_options);
-        Ok(Import { tasks: tasks?, is_workflow: import.workflow, create_queues, workflow_options })
+        let (tasks, is_workflow) = (tasks?, import.workflow);
+        Ok(Import { tasks, is_workflow, create_queues, workflow_options, copies: Vec::new() })
     };
     let (applied, enqueued) = propose(&services, &request, build).await?;
     let mut response = ImportResponse::default();

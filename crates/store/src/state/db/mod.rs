@@ -8,6 +8,7 @@ mod budget;
 mod deletions;
 mod flush;
 mod key;
+mod limit;
 mod memtable;
 mod merge;
 mod new_file;
@@ -26,6 +27,7 @@ use prost::Message;
 use rocksdb::{DB, DBRawIterator, Direction, LiveFile, Options, ReadOptions};
 
 use self::key::Key;
+use self::limit::Limit;
 use self::memtable::HighestKeys;
 pub(super) use self::memtable::Memtable;
 pub(super) use self::merge::Row;
@@ -361,27 +363,6 @@ impl Drop for Db {
             let _ = thread.join();
         }
         self.files().cancel_all_background_work(true);
-    }
-}
-
-/// Limits the number and the total size of rows.
-struct Limit {
-    rows_max: usize,
-    bytes_max: usize,
-    rows: usize,
-    bytes: usize,
-}
-
-impl Limit {
-    fn new(rows_max: usize, bytes_max: usize) -> Self {
-        Self { rows_max, bytes_max, rows: 0, bytes: 0 }
-    }
-
-    /// Counts a row. Returns true if it is within the limit. The first row may have any size.
-    fn admits(&mut self, value: &[u8]) -> bool {
-        self.rows += 1;
-        self.bytes += value.len();
-        self.rows <= self.rows_max && (self.bytes <= self.bytes_max || self.rows == 1)
     }
 }
 
