@@ -188,6 +188,7 @@ class Values:
             {"kind": "outcome", "state": "dead", "error": "boom", "omitted": True, **child},
         ]
         records[0]["digest"] = "one"
+        records[-1]["summed"] = 3
         return [it | {"at": self.draws["at"]()} for it in records[: self.random.choice([1, 2, 4])]]
 
     def complete(self, fields, known, path):
