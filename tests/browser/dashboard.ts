@@ -43,7 +43,7 @@ async function prepare(): Promise<string[]> {
     "/", "/queues", "/queues/images", "/queues/letters", "/tasks", "/tasks?state=dead", "/tasks?state=leased",
     `/tasks/${failed.id}`, `/tasks/${succeeded.id}`, `/tasks/${reporting.id}`, "/failures", "/workers",
     "/workers/resize-1", "/schedules", "/workflows", `/workflows/${workflow.id}`, "/limits", "/cluster",
-    "/start", "/login", "/tasks/t999999", "/schedules/nightly", "/limits/thumbnails", "/?step=1m",
+    "/queues/letters/keys", "/start", "/login", "/tasks/t999999", "/schedules/nightly", "/limits/thumbnails", "/?step=1m",
     "/types?period=30d", `/types/images?type=${encodeURIComponent(HOSTILE)}`, `/tasks/${reporting.id}/step?number=0`,
     `/tasks?text=${encodeURIComponent(HOSTILE)}`, `/tasks?text=older:${encodeURIComponent(HOSTILE)}`,
   ];

@@ -230,6 +230,9 @@ pub struct ScheduleDocument {
     /// Up to 10 firings that enqueued a task, latest first. Only requests with `details=true` return
     /// them.
     pub runs: Option<Vec<ScheduleRun>>,
+    /// The next five firings, in RFC 3339 with the offset of `timezone`. Only requests with `details=true`
+    /// return them.
+    pub upcoming: Option<Vec<String>>,
 }
 
 impl ScheduleDocument {

@@ -34,7 +34,8 @@ document.addEventListener("change", ({ target }) => {
   if (target === page || target === all) {
     for (const row of rows) row.checked = target.checked;
   }
-  if (page) page.checked = rows.every((row) => row.checked);
+  if (!rows.includes(target) && target !== page && target !== all) return;
+  page.checked = rows.every((row) => row.checked);
   if (all && !page.checked) all.checked = false;
 });
 
@@ -67,3 +68,6 @@ document.addEventListener("submit", (event) => {
 // A form with a mistake is shown at the address to which it was sent.
 const path = document.querySelector("main").dataset.path;
 if (path) history.replaceState(null, "", path);
+
+// A large change goes on page by page.
+document.querySelector("form[data-continue]")?.requestSubmit();

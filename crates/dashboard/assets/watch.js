@@ -65,7 +65,8 @@ function receive({ data, lastEventId }) {
 
 /** A browser has few connections for each node, so only a visible page uses one. */
 function follow() {
-  const { finished, lastChunk } = document.querySelector("#task").dataset;
+  // The task may have been deleted.
+  const { finished, lastChunk } = document.querySelector("#task")?.dataset ?? { finished: true };
   const hasNews = !finished || (!hasEnded && lastChunk);
   if (document.hidden) source?.close();
   else if (hasNews && (!source || source.readyState === EventSource.CLOSED)) {

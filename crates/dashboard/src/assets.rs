@@ -12,32 +12,27 @@ pub(crate) struct Asset {
     text: &'static str,
 }
 
-const ASSETS: [Asset; 5] = [
-    Asset {
-        path: "/assets/dashboard.css",
-        media_type: "text/css; charset=utf-8",
-        text: include_str!("../assets/dashboard.css"),
-    },
-    Asset {
-        path: "/assets/dashboard.js",
-        media_type: "text/javascript; charset=utf-8",
-        text: include_str!("../assets/dashboard.js"),
-    },
-    Asset {
-        path: "/assets/controls.js",
-        media_type: "text/javascript; charset=utf-8",
-        text: include_str!("../assets/controls.js"),
-    },
-    Asset {
-        path: "/assets/watch.js",
-        media_type: "text/javascript; charset=utf-8",
-        text: include_str!("../assets/watch.js"),
-    },
-    Asset {
-        path: "/assets/icon.svg",
-        media_type: "image/svg+xml",
-        text: include_str!("../assets/icon.svg"),
-    },
+macro_rules! asset {
+    ($name:literal, $media_type:expr) => {
+        Asset {
+            path: concat!("/assets/", $name),
+            media_type: $media_type,
+            text: include_str!(concat!("../assets/", $name)),
+        }
+    };
+}
+
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+
+const ASSETS: [Asset; 8] = [
+    asset!("dashboard.css", "text/css; charset=utf-8"),
+    asset!("dashboard.js", SCRIPT),
+    asset!("controls.js", SCRIPT),
+    asset!("live.js", SCRIPT),
+    asset!("sort.js", SCRIPT),
+    asset!("update.js", SCRIPT),
+    asset!("watch.js", SCRIPT),
+    asset!("icon.svg", "image/svg+xml"),
 ];
 
 impl Asset {
@@ -45,12 +40,12 @@ impl Asset {
         ASSETS.into_iter().find(|asset| asset.path == path)
     }
 
-    /// Pages add the version of Ferry to the address, so browsers can keep the file.
+    /// Scripts import each other, so after an upgrade a browser must not keep old ones for long.
     pub(crate) fn response(self) -> Response<Bytes> {
         let mut response = Response::new(Bytes::from_static(self.text.as_bytes()));
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(self.media_type));
-        headers.insert(CACHE_CONTROL, HeaderValue::from_static("max-age=86400"));
+        headers.insert(CACHE_CONTROL, HeaderValue::from_static("max-age=60"));
         response
     }
 }

@@ -109,6 +109,15 @@ pub(crate) fn since(time: &str) -> String {
     duration(age(time))
 }
 
+/// Shows a time in RFC 3339 on the clock of its offset, as in `Mon 1 Feb 2027, 09:00:00 +01:00`.
+pub(crate) fn local_time(time: &str) -> String {
+    let Some((local, offset)) = time.split_at_checked("2027-02-01T09:00:00".len()) else {
+        return time.into();
+    };
+    let local = local.parse::<jiff::civil::DateTime>();
+    local.map_or(time.into(), |local| format!("{} {offset}", local.strftime("%a %-d %b %Y, %T")))
+}
+
 /// Returns the hours and minutes of a time in UTC.
 pub(crate) fn clock(time: Timestamp) -> String {
     time.strftime("%H:%M").to_string()

@@ -7,6 +7,9 @@
 //! | `page` | The page that shows the form again if it has a mistake. |
 //! | `base` | An existing task, schedule or limit from which the body begins, as in `task t5`. |
 //! | `new` | The field with the name of an item that must not exist yet. |
+//! | `then` | The path of a `POST` that follows a success. |
+//! | `once` | The beginning of the idempotency keys of a confirmed change. |
+//! | `examples` | The tasks that the first pages of a dry run have named. |
 //! | `@NAME` | The label that messages use for the field `NAME`. |
 //! | `=NAME` | The value that the field `NAME` had at first. A field that still has it is left out. |
 //!
@@ -21,6 +24,7 @@
 
 pub(crate) mod base;
 mod body;
+pub(crate) mod bulk;
 mod labels;
 
 use std::borrow::Cow;
@@ -41,11 +45,12 @@ use crate::{Api, format};
 pub(crate) const PATH: &str = "/forms";
 
 /// Maximum number of requests of a form.
-const REQUESTS_MAX: usize = 200;
+pub(crate) const REQUESTS_MAX: usize = 200;
 const FIELDS_MAX: usize = REQUESTS_MAX + 100;
 
 /// Fields that are not a part of the body.
-const CONTROL_FIELDS: [&str; 6] = ["request", "next", "notice", "page", "base", "new"];
+const CONTROL_FIELDS: [&str; 9] =
+    ["request", "next", "notice", "page", "base", "new", "then", "once", "examples"];
 /// Beginning of the name of a field that contains the first value of another one.
 const FIRST: char = '=';
 /// GET is missing, because some of its responses have no end.
@@ -153,9 +158,10 @@ impl Form {
         Value::from_pairs(self.fields.iter().map(|(name, text)| (name, text)))
     }
 
-    /// Returns the fields without `dry_run`, for the form that confirms the change.
+    /// Returns the fields without `dry_run` and `page_token`, for the form that confirms or continues the change.
     pub(crate) fn fields(&self) -> Value {
-        let kept = |(name, _): &&(String, String)| !name.starts_with("dry_run");
+        let kept =
+            |(name, _): &&(String, String)| !name.starts_with("dry_run") && name != "page_token";
         Value::from(Serde(self.fields.iter().filter(kept).collect::<Vec<_>>()))
     }
 
@@ -173,7 +179,26 @@ impl Form {
         }
         let notice = self.field("notice").unwrap_or_default();
         let notice = notice.replace("{changed}", &format::count(changed));
-        if has("stopped") { format!("{notice}. The queue has no room for more.") } else { notice }
+        let counted = self.field("max:number").and_then(|max| max.parse::<u64>().ok());
+        match counted.and_then(|counted| counted.checked_sub(changed)) {
+            _ if has("stopped") => format!("{notice}. The queue has no room for more."),
+            Some(rest @ 1..) => {
+                format!("{notice}. No longer as they were counted: {}.", format::count(rest))
+            }
+            _ => notice,
+        }
+    }
+
+    /// Returns the request that follows a success.
+    pub(crate) fn then(&self) -> Option<Request<Bytes>> {
+        let path = self.field("then").filter(|path| path.starts_with("/v1/"))?;
+        Request::post(path).body(Bytes::new()).ok()
+    }
+
+    /// Replaces a field. It then follows all others, so it can change a part of one of them.
+    fn set(&mut self, name: &str, text: String) {
+        self.fields.retain(|(field, _)| field != name);
+        self.fields.push((name.into(), text));
     }
 
     pub(crate) fn field(&self, name: &str) -> Option<&str> {

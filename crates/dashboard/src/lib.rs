@@ -140,8 +140,12 @@ impl Dashboard {
         request: &Request<Bytes>,
         api: Api<'_>,
     ) -> Result<Response<Bytes>, Problem> {
-        let form = Form::parse(request.body())?;
-        let problem = match self.send(&form, request, api).await {
+        let mut form = Form::parse(request.body())?;
+        let sent = match form.is_bulk() {
+            true => self.send_bulk(&mut form, request, api).await,
+            false => self.send(&form, request, api).await,
+        };
+        let problem = match sent {
             Ok(response) => return Ok(response),
             Err(problem) => form.explain(problem),
         };
@@ -150,6 +154,42 @@ impl Dashboard {
         let mistake = context! { field => problem.field, message => problem.detail };
         let context = context! { mistake, typed => form.typed(), ..data };
         Ok(self.render(problem.status, target.template(), request, context))
+    }
+
+    /// Shows the progress of a change, its confirmation, or its result.
+    async fn send_bulk(
+        &self,
+        form: &mut Form,
+        request: &Request<Bytes>,
+        api: Api<'_>,
+    ) -> Result<Response<Bytes>, Problem> {
+        let (is_dry_run, page) = (form.requests(None)?.is_dry_run, form.send_pages(api).await?);
+        let (template, examples) =
+            match page.body.get_attr("next_page_token").is_ok_and(|it| it.is_true()) {
+                true => ("progress.html", Vec::new()),
+                false if is_dry_run => ("confirm.html", form.take_examples(api).await),
+                false => {
+                    pages::wait_for_change(&page.index, api).await;
+                    let notice = form.notice(&page.body, page.changed_tasks());
+                    return Ok(response::with_notice(redirect(&form.next(&page.body)), &notice));
+                }
+            };
+        let context = context! { response => page.body, is_dry_run, examples };
+        Ok(self.render_form(template, form, context, request, api).await)
+    }
+
+    /// Returns a page that sends a form again.
+    async fn render_form(
+        &self,
+        template: &str,
+        form: &Form,
+        data: Value,
+        request: &Request<Bytes>,
+        api: Api<'_>,
+    ) -> Response<Bytes> {
+        let back = local_path(form.field("next").unwrap_or_default());
+        let context = context! { form => form.fields(), given => form.typed(), back, user => permissions::read(api).await, ..data };
+        self.render(StatusCode::OK, template, request, context)
     }
 
     async fn send(
@@ -179,18 +219,19 @@ impl Dashboard {
                 Err(problem) => problems.push(problem),
             }
         }
-        let (response, refusal) = match last {
-            Some(response) => (response, None),
+        let response = match last {
+            Some(response) => response,
             None if problems[0].field.as_deref() == Some("records") => {
-                (context! {}, Some(&problems[0].detail))
+                let context = context! { refusal => &problems[0].detail };
+                return Ok(self.render_form("confirm.html", form, context, request, api).await);
             }
             None => return Err(problems.swap_remove(0)),
         };
-        if requests.is_dry_run || refusal.is_some() {
-            let back = local_path(form.field("next").unwrap_or_default());
-            let user = permissions::read(api).await;
-            let context = context! { form => form.fields(), back, response, refusal, user };
-            return Ok(self.render(StatusCode::OK, "confirm.html", request, context));
+        if let Some(then) = form.then() {
+            match response::json(&api(then).await) {
+                Ok(then) => pages::wait_for_change(&then.index, api).await,
+                Err(problem) => problems.push(problem),
+            }
         }
         let mut notice = form.notice(&response, changed);
         if let Some(problem) = problems.first() {
@@ -226,6 +267,7 @@ impl Dashboard {
         let context = context! {
             status => problem.status.as_u16(),
             detail => problem.detail,
+            is_page => request.method != Method::POST,
             has_session => response::has_session(&request.headers),
         };
         self.templates.page(problem.status, "problem.html", context)

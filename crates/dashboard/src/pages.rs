@@ -18,7 +18,7 @@ struct Page {
     /// The path, with parameters like `{queue}`.
     path: &'static str,
     template: &'static str,
-    /// The first request must succeed. If another one fails, its value is missing in the template.
+    /// The first request must succeed. If another one fails, the page says that it is missing.
     reads: &'static [Read],
 }
 
@@ -47,8 +47,8 @@ enum Kind {
     Copy,
     /// The list of tasks that have failed like the task, with their counts.
     Similar,
-    /// The first dead task of the workflow.
-    DeadStep,
+    /// The first dead tasks of the workflow.
+    DeadSteps,
     /// The durable steps and the descendants of the task.
     Timeline,
     /// One step of the task, with its whole values.
@@ -66,6 +66,7 @@ const PERIOD: &[&str] = &["step", "period"];
 const QUEUES: Read =
     Read { kind: Kind::Queues, ..read("queues", "/v1/queues?limit=1000&consistency=stale") };
 const CLUSTER: Read = read("cluster", "/v1/cluster");
+const QUEUE: Read = read("queue", "/v1/queues/{queue}?consistency=stale");
 const HISTORY: Read = Read { query: PERIOD, ..read("history", "/v1/history") };
 const TYPES: Read = Read { query: &["period"], ..read("types", "/v1/types") };
 const QUEUE_TYPES: Read = Read { path: "/v1/types?queue={queue}", ..TYPES };
@@ -96,7 +97,8 @@ const PAGES: &[Page] = &[
         path: "/queues/{queue}",
         template: "queue.html",
         reads: &[
-            read("queue", "/v1/queues/{queue}?consistency=stale"),
+            QUEUE,
+            read("keys", "/v1/queues/{queue}/keys?limit=6&count_max=0&consistency=stale"),
             QUEUE_HISTORY,
             QUEUE_TYPES,
             read("forecast", "/v1/queues/{queue}/forecast?consistency=stale"),
@@ -107,6 +109,18 @@ const PAGES: &[Page] = &[
             read("leased", "/v1/tasks?queue={queue}&state=leased&limit=5&consistency=stale"),
         ],
     },
+    Page {
+        path: "/queues/{queue}/keys",
+        template: "keys.html",
+        reads: &[
+            QUEUE,
+            Read {
+                query: &["failure", "key"],
+                ..read("keys", "/v1/queues/{queue}/keys?count_max=200000&consistency=stale")
+            },
+        ],
+    },
+    Page { path: "/nodes.txt", template: "nodes.txt", reads: &[CLUSTER] },
     Page { path: "/queues/{queue}/chart.svg", template: "chart.svg", reads: &[QUEUE_HISTORY] },
     Page {
         path: "/types",
@@ -139,7 +153,6 @@ const PAGES: &[Page] = &[
         path: "/tasks",
         template: "tasks.html",
         reads: &[Read {
-            query: &["page_token"],
             kind: Kind::Search,
             ..read("search", "/v1/tasks?limit=50&consistency=stale")
         }],
@@ -209,7 +222,13 @@ const PAGES: &[Page] = &[
     Page {
         path: "/workflows/{workflow}",
         template: "workflow.html",
-        reads: &[WORKFLOW, Read { name: "dead_step", kind: Kind::DeadStep, ..WORKFLOW }],
+        reads: &[
+            WORKFLOW,
+            Read {
+                kind: Kind::DeadSteps,
+                ..read("dead_steps", "/v1/workflows/{workflow}?limit=1000&consistency=stale")
+            },
+        ],
     },
     Page {
         path: "/limits",

@@ -48,7 +48,7 @@ const EMBEDDED: &[(&str, &str)] = &embedded! {
     "parts/settings.html" "parts/tables.html" "problem.html" "queue.html" "queues.html" "reload.html"
     "schedule.html" "schedules.html" "start.html" "task.html" "tasks.html" "terms.txt" "worker.html"
     "workers.html" "workflow.html" "workflows.html" "parts/timeline.html" "step.html"
-    "type.html" "types.html"
+    "type.html" "types.html" "keys.html" "nodes.txt" "progress.html" "parts/repairs.html"
 };
 
 /// The templates, with their filters and functions.
@@ -82,9 +82,12 @@ impl Templates {
         environment.add_filter("exact_duration", format::exact_duration);
         environment.add_filter("exact_rate", format::exact_rate);
         environment.add_filter("exact_size", format::exact_size);
+        environment.add_filter("filter_terms", terms::of_json);
         environment.add_filter("json_indented", json::indented);
         environment.add_filter("json_start", json::start);
         environment.add_filter("json_stored", |json: &str| escape_json(json).into_owned());
+        environment.add_filter("json_text", |text: &str| serde_json::Value::from(text).to_string());
+        environment.add_filter("local_time", format::local_time);
         environment.add_filter("may", permissions::may);
         environment.add_filter("quote", format::quote);
         environment.add_filter("relative", format::relative);

@@ -15,7 +15,7 @@ use ferry_api::routes::Access;
 use ferry_dashboard::{Dashboard, FORM_BYTES_MAX, LOGIN, LOGOUT, SESSION_COOKIE, cookie, redirect};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use hyper::header::{AUTHORIZATION, HeaderValue, SET_COOKIE};
+use hyper::header::{ACCEPT, AUTHORIZATION, HeaderValue, SET_COOKIE};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method, Uri};
 use tokio::time::timeout;
@@ -61,7 +61,14 @@ impl Site {
         if let Some(path) = Dashboard::stream(request.uri().path()) {
             return self.stream(request, &path).await;
         }
-        if !Dashboard::has(request.uri().path()) {
+        // People who mistype an address get a page.
+        let is_navigation = request.method() == Method::GET
+            && !request.uri().path().starts_with("/v1/")
+            && request
+                .headers()
+                .get(ACCEPT)
+                .is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
+        if !Dashboard::has(request.uri().path()) && !is_navigation {
             return call(self.api.clone(), request).await;
         }
         let (parts, body) = request.into_parts();

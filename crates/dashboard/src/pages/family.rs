@@ -66,7 +66,20 @@ pub(super) async fn timeline(path: &str, api: Api<'_>) -> Result<Value, Problem>
         let error = last_error.as_deref().filter(|_| !is_done).map(format::error_line);
         tree.push(Descendant { id, depth, task_type, state, attempt, children, error, step });
     }
-    Ok(context! { tree => Value::from(Serde(tree)), ..Value::from(Serde(timeline)) })
+    let dead_ancestor = dead_ancestor(task.parent, api).await.map(|id| id.to_string());
+    Ok(context! { tree => Value::from(Serde(tree)), dead_ancestor, ..Value::from(Serde(timeline)) })
+}
+
+/// Returns the highest of an unbroken line of dead ancestors. Its retry revives the others.
+async fn dead_ancestor(mut parent: Option<TaskId>, api: Api<'_>) -> Option<TaskId> {
+    let mut highest = None;
+    for _ in 0..TREE_MAX {
+        let Some(id) = parent else { break };
+        let task = read::<TaskDocument>(&format!("/v1/tasks/{id}?consistency=stale"), api).await;
+        let Some(task) = task.ok().filter(|it| it.state == TaskState::Dead) else { break };
+        (highest, parent) = (Some(id), task.parent);
+    }
+    highest
 }
 
 /// Returns some children with their depth, the most troubled last.

@@ -10,7 +10,7 @@ use minijinja::value::Serde;
 use minijinja::{Value, context};
 
 use super::family::{step, timeline};
-use super::tasks::{dead_step, search, similar};
+use super::tasks::{dead_steps, search, similar};
 use super::{Kind, PAGES, Page, QUEUES, Read};
 use crate::format::encode;
 use crate::forms::base;
@@ -52,18 +52,25 @@ impl<'a> Target<'a> {
         let query: Query = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
         let values: Vec<_> =
             self.page.reads.iter().map(|read| self.value(read, &query, api)).collect();
-        let mut data = BTreeMap::new();
+        let (mut data, mut missing) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
         for (index, (read, value)) in self.page.reads.iter().zip(join_all(values).await).enumerate()
         {
             match value {
                 Ok(value) => _ = data.insert(read.name, value),
                 Err(problem) if index == 0 => return Err(problem),
-                Err(_) => {}
+                Err(problem) => {
+                    let is_forbidden = problem.status == StatusCode::FORBIDDEN;
+                    missing
+                        .entry(if is_forbidden { "forbidden" } else { "failed" })
+                        .or_default()
+                        .push(read.name);
+                }
             }
         }
         Ok(context! {
             path => self.path,
             here => here,
+            missing => Value::from(Serde(missing)),
             user => permissions::read(api).await,
             query => Value::from(Serde(&query)),
             ..Value::from(data)
@@ -79,7 +86,7 @@ impl<'a> Target<'a> {
             Kind::Timeline => timeline(&path, api).await?,
             Kind::Step => step(&path, query, api).await?,
             Kind::History => history(&path, api).await?,
-            Kind::DeadStep => dead_step(&path, api).await?,
+            Kind::DeadSteps => dead_steps(&path, api).await?,
             Kind::Queues => {
                 let name = query.get("name").map_or("", |name| name.trim());
                 Serde(queues::summary(queues::read(&path, api).await?, name)).into()

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use ferry_types::values::{
-    InvalidValue, format_duration, format_labels, parse_duration, parse_labels,
+    InvalidValue, format_duration, format_labels, parse_duration, parse_labels, parse_time,
 };
 use serde_json::{Value, json};
 
 use crate::format::encode;
 
 /// The names of the terms, with the parameter of `GET /v1/tasks` that each of them sets.
-const TERMS: [(&str, &str); 14] = [
+const TERMS: [(&str, &str); 16] = [
     ("queue", "queue"),
     ("state", "state"),
     ("type", "type"),
@@ -24,6 +24,8 @@ const TERMS: [(&str, &str); 14] = [
     ("failure", "failure"),
     ("older", "min_age_ms"),
     ("newer", "max_age_ms"),
+    ("since", "since"),
+    ("until", "until"),
     ("payload", "payload"),
 ];
 
@@ -42,6 +44,10 @@ impl Filter {
             Some((parameter, query.get(parameter).filter(|value| !value.is_empty())?.clone()))
         };
         let mut filter = Self(TERMS.into_iter().filter_map(given).collect());
+        for name in ["since", "until"] {
+            let Some(time) = filter.0.remove(name) else { continue };
+            filter.set(name, time).map_err(|reason| format!("“{name}:” {reason}."))?;
+        }
         let (mut seen, mut others) = (Vec::new(), Vec::new());
         for (name, value) in words(query.get("text").map_or("", String::as_str)) {
             let Some((name, parameter)) = TERMS.into_iter().find(|(term, _)| *term == name) else {
@@ -65,6 +71,13 @@ impl Filter {
         let value = match parameter {
             _ if value.is_empty() => return Ok(()),
             "min_age_ms" | "max_age_ms" => parse_duration(&value)?.to_string(),
+            // Dates, and the fields in which browsers choose a time, have no offset.
+            "since" | "until" => match value.parse::<jiff::civil::DateTime>() {
+                Ok(utc) if parse_time(&value).is_err() => {
+                    parse_time(&format!("{utc}Z"))?.to_string()
+                }
+                _ => parse_time(&value)?.to_string(),
+            },
             "labels" => {
                 let mut labels = self.labels();
                 labels.extend(parse_labels(&value.replace(',', ",,"))?);
@@ -78,6 +91,12 @@ impl Filter {
 
     pub(crate) fn get(&self, parameter: &str) -> Option<&str> {
         self.0.get(parameter).map(String::as_str)
+    }
+
+    pub(crate) fn timeless(&self) -> Self {
+        let mut rest = self.0.clone();
+        rest.retain(|name, _| !["since", "until"].contains(name));
+        Self(rest)
     }
 
     /// Returns true if a parameter other than these is set.
@@ -130,6 +149,21 @@ impl Filter {
     }
 }
 
+/// Returns the terms of a result of [`Filter::to_json`].
+pub(crate) fn of_json(json: &str) -> String {
+    let fields: BTreeMap<String, Value> = serde_json::from_str(json).unwrap_or_default();
+    let text =
+        |value: &Value| match serde_json::from_value::<BTreeMap<String, String>>(value.clone()) {
+            Ok(labels) => format_labels(&labels),
+            Err(_) => value.as_str().map_or_else(|| value.to_string(), str::to_owned),
+        };
+    let filter = Filter(
+        TERMS.iter().filter_map(|(_, name)| Some((*name, text(fields.get(*name)?)))).collect(),
+    );
+    let state = filter.get("state").map(|state| term(state, "state"));
+    state.into_iter().chain([filter.to_text()]).collect::<Vec<_>>().join(" ")
+}
+
 /// Writes a term. A value with spaces or other special characters becomes a JSON string.
 pub(crate) fn term(value: &str, name: &str) -> String {
     let is_special = |it: char| it.is_whitespace() || it.is_control();
@@ -149,7 +183,12 @@ fn words(text: &str) -> Vec<(&str, String)> {
     while !rest.is_empty() {
         let named = |(name, _)| Some((name, rest.strip_prefix(name)?.strip_prefix(':')?));
         let (name, start) = TERMS.into_iter().find_map(named).unwrap_or(("", rest));
-        let (value, after) = quoted(start).unwrap_or_else(|| {
+        let label = || {
+            let (key, value) =
+                start.split_once('=').filter(|it| name == "label" && !it.0.contains(' '))?;
+            quoted(value).map(|(value, after)| (format!("{key}={value}"), after))
+        };
+        let (value, after) = quoted(start).or_else(label).unwrap_or_else(|| {
             let (value, after) = start.split_once(char::is_whitespace).unwrap_or((start, ""));
             (value.to_owned(), after)
         });
@@ -201,6 +240,16 @@ mod tests {
         let expected = r#"{"labels":{"a":"b"},"min_age_ms":1000,"state":"dead"}"#;
         assert_eq!(json("state:dead label:a=b older:1s").as_deref(), Some(expected));
         assert_eq!((json("state:dead ada"), json("")), (None, None));
+    }
+
+    #[test]
+    fn times_are_in_utc_unless_they_have_an_offset_and_labels_can_be_quoted() {
+        let filter = parse(r#"since:2027-02-01 until:2027-02-01T09:00+01:00 label:to="a b""#);
+        let json = filter.expect("the terms are valid").to_json().expect("it can be changed");
+        assert_eq!(
+            of_json(&json),
+            r#"label:"to=a b" since:2027-02-01T00:00:00.000Z until:2027-02-01T08:00:00.000Z"#
+        );
     }
 
     #[test]

@@ -1,3 +1,5 @@
+use std::collections::BTreeSet;
+
 use ferry_api::TaskList;
 use ferry_core::command::TaskFilter;
 use ferry_core::rejection::StateCounts;
@@ -147,6 +149,22 @@ async fn step(
     Ok((index, views))
 }
 
+/// Returns a text, also without the spaces with which pages show JSON, and with the escapes of Python.
+fn spellings(text: String) -> BTreeSet<String> {
+    let escape = |mut all: String, unit: u16| {
+        match char::from_u32(unit.into()).filter(char::is_ascii) {
+            Some(ascii) => all.push(ascii),
+            None => all.push_str(&format!("\\u{unit:04x}")),
+        }
+        all
+    };
+    let compact = text.replace("\": ", "\":").replace(", \"", ",\"");
+    [text, compact]
+        .into_iter()
+        .flat_map(|it| [it.encode_utf16().fold(String::new(), escape), it])
+        .collect()
+}
+
 /// Returns the tasks whose payloads contain a text.
 async fn with_payload(
     services: &Services,
@@ -159,7 +177,8 @@ async fn with_payload(
     // The state in memory can be slightly ahead of the disk.
     reader.applied(index, request.timeout).await?;
     let search = move || {
-        let finder = memmem::Finder::new(&text);
+        let spellings = spellings(text);
+        let finders: Vec<_> = spellings.iter().map(memmem::Finder::new).collect();
         let mut found = Vec::with_capacity(views.len());
         // Payloads can be large, so only small ones are read together.
         let are_small = |one: &TaskView, other: &TaskView| {
@@ -168,7 +187,11 @@ async fn with_payload(
         for group in views.chunk_by(are_small) {
             let ids: Vec<_> = group.iter().map(|view| view.id).collect();
             let payloads = reader.payloads(&ids).unwrap_or_else(|_| vec![None; ids.len()]);
-            found.extend(payloads.iter().map(|it| it.as_ref().and_then(|it| finder.find(it))));
+            found.extend(
+                payloads
+                    .iter()
+                    .map(|it| finders.iter().find_map(|finder| finder.find(it.as_ref()?))),
+            );
         }
         let mut found = found.into_iter();
         views.retain(|_| found.next().flatten().is_some());

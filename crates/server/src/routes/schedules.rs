@@ -127,7 +127,14 @@ impl Selected {
 
     fn into_document(self, services: &Services) -> ScheduleDocument {
         let offset = services.replica.time_offset();
+        let ScheduleView { settings, next_at, .. } = &self.view;
+        let next = next_at
+            .filter(|_| self.runs.is_some() && !settings.paused)
+            .zip(settings.recurrence.as_ref());
+        let upcoming =
+            next.map(|(next, recurrence)| Occurrences::upcoming(recurrence, next, offset));
         let mut document = translate::schedule_document(self.view, offset);
+        document.upcoming = upcoming;
         if let Some(runs) = self.runs {
             let runs = runs.into_iter().map(|run| translate::schedule_run(run, offset));
             document.runs = Some(runs.collect());

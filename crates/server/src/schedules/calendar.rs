@@ -40,7 +40,7 @@ pub(crate) struct Calendar {
     expression: String,
     /// Six fields, of which the first contains the seconds.
     fields: String,
-    zone: TimeZone,
+    pub(super) zone: TimeZone,
     /// True if the expression is for every hour.
     is_hourly: bool,
     /// True if the day of the month and the day of the week must both match, false if one is

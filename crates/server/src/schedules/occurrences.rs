@@ -7,6 +7,8 @@ use ferry_types::Timestamp;
 
 use super::calendar::{Calendar, never_fires};
 
+const UPCOMING_MAX: usize = 5;
+
 /// The times at which a schedule fires.
 pub(crate) enum Occurrences {
     /// Calendars are in real time, and all arguments and results in replicated time.
@@ -54,6 +56,28 @@ impl Occurrences {
             (Recurrence::Cron(cron), _, None) => Err(never_fires(&cron.expression)),
             (recurrence, _, next) => Ok((next.unwrap_or(Timestamp::MAX), recurrence)),
         }
+    }
+
+    /// Returns the firing at `next` and those after it, on the clock of the schedule's time zone.
+    pub(crate) fn upcoming(
+        recurrence: &Recurrence,
+        next: Timestamp,
+        offset: TimeOffset,
+    ) -> Vec<String> {
+        let Ok(occurrences) = Self::parse(recurrence, offset) else { return Vec::new() };
+        let zone = match &occurrences {
+            Self::Calendar(calendar, _) => calendar.zone.clone(),
+            Self::Interval(_) => jiff::tz::TimeZone::UTC,
+        };
+        let local = |at: Timestamp| {
+            let real =
+                jiff::Timestamp::from_millisecond(offset.real(at).as_millis().try_into().ok()?);
+            Some(real.ok()?.to_zoned_datetime(zone.clone()).strftime("%FT%T%:z").to_string())
+        };
+        std::iter::successors(Some(next), |at| occurrences.next_after(*at))
+            .take(UPCOMING_MAX)
+            .map_while(local)
+            .collect()
     }
 
     /// Returns the firing after `at`. For an interval, `at` must be the time of the previous firing

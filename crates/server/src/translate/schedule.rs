@@ -72,6 +72,7 @@ pub(crate) fn schedule_document(view: ScheduleView, offset: TimeOffset) -> api::
         last_skip: view.last_skip.map(skipped),
         description: None,
         runs: None,
+        upcoming: None,
     }
 }
 
