@@ -146,11 +146,12 @@ await open("/queues/calm");
 const field = page.getByLabel("Time to live");
 await field.fill("3h");
 await field.hover();
-const top = (await field.boundingBox())!.y;
+const top = async () => (await field.boundingBox())?.y ?? Number.NaN;
+const before = await top();
 await kill("calm", "a storm", ["a"]);
 await api("POST", "/v1/queues/calm/keys/pause", { key: "a" });
 await page.locator("#paused").waitFor();
-assert(Math.abs((await field.boundingBox())!.y - top) < 2);
+assert(Math.abs((await top()) - before) < 2);
 assert.equal(await field.inputValue(), "3h");
 await api("POST", "/v1/queues/calm/keys/resume", { key: "a" });
 

@@ -1090,6 +1090,8 @@ export interface Api {
         task: Api["NewTask"];
         /** @description The IANA time zone of `cron`. */
         timezone?: string;
+        /** @description The next five firings, in RFC 3339 with the offset of `timezone`. Only requests with `details=true` return them. */
+        upcoming?: string[];
     };
     /** @description A page of schedules, sorted by name. */
     ScheduleList: {
