@@ -15,7 +15,7 @@ const EXAMPLES: &str = "ApiKeys TaskChanges Import FailureDetails WorkflowOption
     UniqueEnds KeyRates LossRules LateChanges MoveOptions Records FreedUniqueKeys Spilling \
     MoveRules Revivals RetriesFromSteps StartOver BackoffResets CancelHandlers RecordDetails \
     Processes TaskTypes StoredRequests NackOptions LeasesAhead Output BackupKeys Quota Orphans \
-    Compensation HeldKeys Outages Precedence PausedKeys Repairs";
+    Compensation HeldKeys Outages Precedence PausedKeys Repairs Archive AttemptReports Sums";
 
 /// Every cluster uses these features, or they leave nothing that a client can read.
 const INVISIBLE: &str = "LostLeases ErrorHistory TextBytes Search UnregisteredDrain BoundedWork \
@@ -178,6 +178,21 @@ impl Example<'_> {
             "PausedKeys" => {
                 client.enqueue(name, json!({"payload": 1, "key": "k"})).await;
                 self.post("queues/*/keys/pause", json!({"key": "k"})).await;
+            }
+            "Archive" => {
+                self.put("queues/*", json!({"result_retention_ms": 720 * HOUR_MS})).await;
+                self.attempt("ack", json!({"result": 1})).await;
+            }
+            "AttemptReports" => {
+                let nack = json!({"delay_ms": 0, "report": {"log": ["failed"]}});
+                for _ in 0..2 {
+                    self.attempt("nack", nack.clone()).await;
+                }
+            }
+            "Sums" => {
+                let (parent, tasks) = (self.record_step().await.id, [json!({"payload": 1})]);
+                let call = json!({"name": "all", "queue": name, "tasks": tasks, "summed": true});
+                self.post(&format!("leases/{parent}/children"), call).await;
             }
             "Repairs" => {
                 self.attempt("ack", json!({})).await;

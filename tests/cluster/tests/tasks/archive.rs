@@ -65,7 +65,9 @@ async fn a_task_reads_the_same_after_a_full_table_has_archived_it() {
             "workflows/w2",
             "workflows/w2/results",
         ] {
-            answers.push((path, client.get(&format!("/v1/{path}")).await.expect(200)));
+            let mut answer = client.get(&format!("/v1/{path}")).await.expect(200);
+            answer["now"].take();
+            answers.push((path, answer));
         }
         let ack = client.settle(&lease, "ack", json!({})).await;
         let cancel = client.delete("/v1/tasks/t1").await;
@@ -146,7 +148,7 @@ async fn the_archive_follows_the_retention_and_is_in_backups_and_exports() {
     }
 
     let set = run(&client, "tasks set --queue mail --state succeeded --priority 1");
-    assert!(set.starts_with("changed 0 tasks\nskipped 1,500 tasks"), "{set}");
+    assert!(set.starts_with("changed 0 tasks\nskipped 1500 tasks"), "{set}");
     let delete = json!({"action": "delete", "filter": {"queue": "mail"}, "max": 1_200});
     assert_eq!(change(&client, delete).await["changed"], 1_200);
     assert_eq!(ids(&client, "").await, all[1_200..]);

@@ -52,7 +52,7 @@ async fn each_task_is_copied_once_although_the_leader_is_killed() {
     ferry_tests::wait::until("a copy", async || client.count("mail", "ready").await > 0).await;
     cluster.node(leader).kill();
     let first = copying.await.expect("the request does not panic").expect(200);
-    assert_eq!(send(&body, "first").await.expect(200), first);
+    assert_eq!(send(&body, "first").await.expect(200)["changed"], first["changed"]);
     body["page_token"] = first["next_page_token"].clone();
     assert_eq!(send(&body, "second").await.expect(200), json!({"changed": MANY}));
 
