@@ -101,7 +101,7 @@ def main(tasks: str = "20000000") -> None:
             with node.running():
                 node.send("PUT", QUEUE, json.dumps({"result_retention_ms": 30 * DAY_MS}))
                 fill(node, range(len(times) * BATCH, count), times)
-            row = measure(node, Path(folder), times)
+            row = measure(node, Path(folder, "data/group-1/state"), times)
             print(f"{count:,} tasks", *(f"  {k}: {v:,.2f}" for k, v in row.items()), sep="\n")
             sys.stdout.flush()
         print(expire(node, times))
