@@ -1,19 +1,23 @@
 """Measures the archive. The script `archive` explains the arguments."""
 
 import base64
+import copy
 import json
 import random
 import signal
 import sys
 import time
 from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
+from http.client import HTTPConnection
 from pathlib import Path
 from statistics import quantiles
 from tempfile import TemporaryDirectory
 
 from memory import BATCH, DAY_MS, IDLE_SECONDS, QUEUE, Node
 
+CLIENTS = 3
 CUSTOMERS = 100_000
 ENQUEUE_SECONDS = 10
 
@@ -26,13 +30,20 @@ def task(number: int) -> str:
 
 def fill(node: Node, numbers: range, times: list[float]) -> None:
     """Appends the time at which each batch has ended."""
-    for first in numbers[::BATCH]:
-        tasks = ",".join(map(task, range(first, first + BATCH)))
-        node.send("POST", f"{QUEUE}/tasks", f'{{"tasks":[{tasks}]}}')
-        left = BATCH
-        while left:
-            left -= node.finish(left)
-        times.append(time.time())
+
+    def run(firsts: range) -> None:
+        own = copy.copy(node)
+        own.connection = HTTPConnection(node.connection.host, node.connection.port)
+        for first in firsts:
+            tasks = ",".join(map(task, range(first, first + BATCH)))
+            own.send("POST", f"{QUEUE}/tasks", f'{{"tasks":[{tasks}]}}')
+            left = BATCH
+            while left:
+                left -= own.finish(left)
+            times.append(time.time())
+
+    with ThreadPoolExecutor(CLIENTS) as pool:
+        list(pool.map(run, (numbers[::BATCH][it::CLIENTS] for it in range(CLIENTS))))
 
 
 def read_ms(node: Node, path: str) -> float:

@@ -282,7 +282,8 @@ def test_finished_tasks_make_room_before_new_ones_are_refused():
     with Nodes(1, **SMALL) as nodes:
         for _ in range(400):
             finish(nodes, [{"payload": 1}] * 50)
-        assert 100 <= nodes.get("/v1/queues/q")["counts"]["succeeded"] < 15_000
+        assert nodes.get("/v1/queues/q")["counts"]["succeeded"] == 20_000
+        assert 5_000 < nodes.metric(1, "ferry_archived_tasks") <= 19_900
 
 
 def test_a_minority_that_is_short_of_memory_pauses_enqueues_and_evicts_nothing():
@@ -312,6 +313,7 @@ def test_a_minority_that_is_short_of_memory_pauses_enqueues_and_evicts_nothing()
                 small.kill()
         wait_until(lambda: enqueue() == 201, "enqueues go on")
         assert nodes.get("/v1/queues/q")["counts"]["succeeded"] == 12_000
+        assert nodes.metric(1, "ferry_archived_tasks") == 0
 
 
 def test_a_unique_key_outlasts_all_limits_and_new_ones_are_refused_without_room():

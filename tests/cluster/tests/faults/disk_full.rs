@@ -25,6 +25,7 @@ async fn a_full_disk_rejects_enqueues_on_every_node() {
         .start()
         .await;
     let leader = cluster.leader().await;
+    cluster.client(leader).wait_for_level(*ferry_core::FORMAT_LEVELS.end()).await;
     cluster.client(leader).put_queue("mail", json!({})).await;
     let schedule = json!({"queue": "mail", "every_ms": 1_000, "task": {"payload": 1}});
     cluster.client(leader).put("/v1/schedules/report", schedule).await.expect(201);

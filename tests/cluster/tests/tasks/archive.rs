@@ -91,9 +91,9 @@ async fn a_task_reads_the_same_after_a_full_table_has_archived_it() {
     assert_eq!(client.dequeue_payloads("mail").await, [json!("x".repeat(5_000))]);
     assert!(client.post("/v1/tasks/t1/delete", json!({})).await.status < 300);
     client.get("/v1/tasks/t1").await.expect_problem(404, "task_not_found");
-    for id in cluster.ids() {
-        cluster.restart(id).await;
-    }
+    cluster.kill_all();
+    cluster.start_all();
+    cluster.wait_all_ready().await;
     assert_digests_equal(&cluster).await;
     client.delete("/v1/queues/mail?force=true").await.expect(204);
     wait::until("an empty archive", async || archived(&client).await == 0).await;
