@@ -65,6 +65,7 @@ def test_a_producer_moves_no_records_into_a_queue(ferry):
     forged, _ = ferry.enqueue("own"), ferry.enqueue("own")
     record(ferry, "own")
     moved = ferry.must("POST", "queues/own/move", {"to": "sms"}, caller="producer")
+    assert moved.pop("skipped")["forbidden"] == 1
     assert (moved, ferry.task(forged)["queue"]) == ({"moved": 1, "stopped": "forbidden"}, "own")
 
 

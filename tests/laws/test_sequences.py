@@ -166,12 +166,12 @@ def test_a_unique_key_lasts_for_its_time(ferry):
     enqueue("moved")
     ferry.end("sms")
     ferry.must("POST", f"tasks/{enqueue('deleted').body['id']}/delete")
-    evicted = enqueue("evicted").body["id"]
+    archived = enqueue("archived").body["id"]
     ferry.must("POST", "queues/sms/tasks", {"tasks": [{"payload": 0}] * 300})
     ferry.end("sms", "ack")
-    assert ferry.send("GET", f"/v1/tasks/{evicted}").status == 404
+    assert ferry.task(archived)["state"] == "succeeded"
     assert enqueue("moved").status == 201
-    keys = ["deleted", "evicted"]
+    keys = ["deleted", "archived"]
     assert [enqueue(key).status for key in keys] == [409] * 2
     owners = [enqueue(key, on_conflict="return").body["state"] for key in keys]
     assert owners == ["cancelled", "succeeded"]
@@ -201,6 +201,7 @@ def test_a_move_back_brings_no_foreign_payload_and_passes_a_full_queue(ferry):
     assert ferry.send("PATCH", "/v1/tasks/t2", {"payload": 9}, "repairer").status == 403
     assert ferry.send("POST", "/v1/queues/failed/move", {}, "repairer").status == 403
     moved = ferry.must("POST", "queues/failed/move", {})
+    assert moved.pop("skipped")["queue_full"] == 1
     assert moved == {"moved": 1, "stopped": "queue_full"}
     assert [ferry.task(it)["queue"] for it in ("t1", "t2")] == ["failed", "sms"]
 

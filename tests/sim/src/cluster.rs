@@ -65,7 +65,7 @@ impl Node {
 
 impl Cluster {
     /// Starts a cluster with random hardware and random settings.
-    pub(crate) fn start(directory: PathBuf, size: usize) -> Result<Self, Error> {
+    pub(crate) fn start(directory: PathBuf, size: usize, archives: bool) -> Result<Self, Error> {
         let (latency, sync_time) = (random::millis(1..32), random::millis(1..64));
         let distance = Duration::from_millis(random::pick(&[0, 0, 0, 0, 20, 75]));
         tracing::info!(
@@ -96,7 +96,7 @@ impl Cluster {
                 ("leader_silence_ms", random::pick(&["0", "300", "300"]).into()),
                 ("snapshot_entries", random::pick(&["40", "150", "150", "5000"]).into()),
                 ("log_entries_kept", random::pick(&["0", "5", "50"]).into()),
-                ("memory_retention_ms", random::pick(&["0", "3600000"]).into()),
+                ("memory_retention_ms", if archives { "0" } else { "3600000" }.into()),
                 ("idempotency_retention_ms", "3600000".into()),
             ],
             clocks: Clocks::default(),

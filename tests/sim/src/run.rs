@@ -74,7 +74,10 @@ async fn simulate(directory: PathBuf, mut faults: Vec<Fault>) -> Result<(), Erro
     while faults.is_empty() {
         faults.extend(Fault::value_variants().iter().filter(|_| random::one_in(rarity)));
     }
-    let cluster = Cluster::start(directory, random::pick(&[3, 3, 5]))?;
+    // A full disk removes archived tasks, which the checks would count as lost.
+    let archives = random::one_in(2)
+        && !faults.iter().any(|it| matches!(it, Fault::FullDisk | Fault::FullDiskAll));
+    let cluster = Cluster::start(directory, random::pick(&[3, 3, 5]), archives)?;
     let (interval_ms, seconds) = random::pick(&LOADS);
     let workload = Workload {
         queue: "tasks".into(),

@@ -63,7 +63,7 @@ fn reaches_majority(split: &Split, size: usize, node: usize) -> bool {
 }
 
 pub(crate) async fn check(directory: PathBuf, size: usize) -> Result<(), Error> {
-    let cluster = &Cluster::start(directory, size)?;
+    let cluster = &Cluster::start(directory, size, false)?;
     cluster.wait_until_healthy().await;
     let task = cluster.server(1).post("/v1/queues/q/tasks", &json!({"payload": 0})).await?;
     cluster.server(1).put("/v1/queues/assigned", &json!({"assign": "least_loaded"})).await?;
