@@ -97,8 +97,8 @@ def expire(node: Node, times: list[float]) -> str:
         retention = {"result_retention_ms": int((time.time() - times[len(times) // 30]) * 1_000)}
         node.send("PUT", f"{QUEUE}?force=true", json.dumps(retention))
         busy = enqueue_p99_ms(node)
-        rate = (before - node.count("succeeded")) / ENQUEUE_SECONDS
-    return f"enqueue, p99: {usual:.2f} ms, and {busy:.2f} ms while {rate:,.0f} tasks/s expire"
+        ended = before - node.count("succeeded")
+    return f"enqueue, p99: {usual:.2f} ms, and {busy:.2f} ms while {ended:,} tasks expire"
 
 
 def main(tasks: str = "20000000") -> None:
