@@ -135,7 +135,9 @@ def test_a_native_move_skips_the_tasks_of_other_queues(shared, secure):
     headers = {"Authorization": f"Bearer {secret}", "Content-Type": "application/json"}
     url = f"{secure.node('follower')['http']}/v1/queues/{letters.name}/move"
     status, _, text = secure.http("POST", url, b"{}", headers)
-    assert (status, json.loads(text)) == (200, {"moved": 1, "stopped": "forbidden"})
+    moved = json.loads(text)
+    assert moved.pop("skipped")["forbidden"] == 1
+    assert (status, moved) == (200, {"moved": 1, "stopped": "forbidden"})
     status, _, text = secure.http("POST", url, b"{}", headers)
     assert (status, "produce" in text) == (403, True)
     assert (own.bodies(), foreign.bodies(), letters.bodies()) == (["own"], [], ["foreign"])

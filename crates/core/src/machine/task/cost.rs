@@ -5,11 +5,13 @@ use super::{Task, TaskState};
 use crate::command::NewTask;
 
 /// A task that may still run, with all that its attempts, its steps and its death can add.
-const TASK_BYTES: u64 = 700;
-/// A finished task that has neither failed nor taken a step.
-const FINISHED_BYTES: u64 = 200;
+const TASK_BYTES: u64 = 730;
+/// A finished task that has neither failed nor taken a step, with the history that its archived row needs.
+const FINISHED_BYTES: u64 = 280;
 /// A failure task, without the options that it inherits.
 const FAILURE_TASK_BYTES: u64 = 1_000;
+/// The part of that which its cause keeps when it has finished, for its history and its last lease.
+const CAUSE_BYTES: u64 = 150;
 /// A key or a lock, with its indexes and its bucket. Also a unique key that outlasts its task.
 pub(crate) const KEY_BYTES: u64 = 600;
 /// A label, a dependency or another option that tasks do not share.
@@ -76,6 +78,7 @@ impl Task {
         let Some(it) = &self.options else { return own };
         let (unique, locks) = (it.rules.unique.as_deref(), self.locks());
         let job_key = it.links().and_then(|links| links.job_key.as_deref());
+        let has_handler = it.rules.on_failure || it.rules.on_cancel;
         let options = Options {
             keys: usize::from(it.key().is_some())
                 + usize::from(unique.is_some_and(|it| it.until_ms.is_some()))
@@ -87,8 +90,8 @@ impl Task {
                 + self.depends_on().len(),
             text_bytes: it.text_bytes()
                 + locks.iter().map(String::len).chain(job_key.map(str::len)).sum::<usize>(),
-            has_failure_task: may_run && (it.rules.on_failure || it.rules.on_cancel),
+            has_failure_task: may_run && has_handler,
         };
-        own + options.bytes()
+        own + options.bytes() + if has_handler && !may_run && !is_small { CAUSE_BYTES } else { 0 }
     }
 }
