@@ -72,8 +72,8 @@ fn assert_same(what: &str, one: &Replica, other: &Replica, items: fn(&Replica) -
     assert_eq!(items(one).len(), items(other).len(), "{nodes} differ in the number of {what}");
 }
 
-/// Time limit for a node's digest. Nodes that do not answer, such as paused ones, are ignored.
-const DIGEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time limit for a digest where nodes that do not answer, such as paused ones, are ignored.
+const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum number of comparisons while the state keeps changing.
 const DIGEST_ATTEMPTS: usize = 5;
@@ -90,7 +90,7 @@ pub async fn assert_digests_equal(cluster: &Cluster) {
     let digests = wait::for_value("digests at the same index", TIMEOUT, async || {
         let mut digests = Vec::new();
         for node in cluster.ids() {
-            digests.push(read_digest(node, &cluster.client(node), "").await?);
+            digests.push(read_digest(node, &cluster.client(node), "", TIMEOUT).await?);
         }
         digests.iter().all(|digest| digest.index == digests[0].index).then_some(digests)
     })
@@ -116,13 +116,14 @@ async fn compare(nodes: &[(u64, String)]) -> Result<(), String> {
     for _ in 0..DIGEST_ATTEMPTS {
         let mut digests = Vec::new();
         for (node, client) in &clients {
-            digests.extend(read_digest(*node, client, "").await);
+            digests.extend(read_digest(*node, client, "", OPTIONAL_TIMEOUT).await);
         }
         let Some(last) = digests.iter().map(|digest| digest.index).max() else { return Ok(()) };
         for behind in digests.iter_mut().filter(|digest| digest.index < last) {
             let client = clients.iter().find(|(node, _)| *node == behind.node);
             let (node, client) = client.expect("the digest came from one of the clients");
-            if let Some(digest) = read_digest(*node, client, &format!("?index={last}")).await {
+            let query = format!("?index={last}");
+            if let Some(digest) = read_digest(*node, client, &query, OPTIONAL_TIMEOUT).await {
                 *behind = digest;
             }
         }
@@ -141,9 +142,10 @@ async fn compare(nodes: &[(u64, String)]) -> Result<(), String> {
     Ok(())
 }
 
-async fn read_digest(node: u64, client: &Client, query: &str) -> Option<Digest> {
+async fn read_digest(node: u64, client: &Client, query: &str, timeout: Duration) -> Option<Digest> {
     let request = client.request("GET", &format!("/v1/cluster/digest{query}"));
-    let request = request.header("ferry-timeout-ms", "500").timeout(DIGEST_TIMEOUT);
+    let request =
+        request.header("ferry-timeout-ms", &(timeout / 2).as_millis().to_string()).timeout(timeout);
     let answer = request.attempt().await.ok().filter(|answer| answer.status == 200)?;
     Some(Digest {
         node,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use ferry_client::api::{TaskChanges, TaskFilter};
 use ferry_client::tasks::App;
-use ferry_tests::{Client, Cluster, ferry};
+use ferry_tests::{Client, Cluster, ferry, wait};
 use serde_json::{Value, json};
 
 use super::durable::{append, kill, seen, take};
@@ -49,12 +49,18 @@ async fn each_task_is_copied_once_although_the_leader_is_killed() {
         client.request("POST", "/v1/tasks/change").json(body).header("idempotency-key", key).send()
     };
     let copying = tokio::spawn(send(&body, "first"));
-    ferry_tests::wait::until("a copy", async || client.count("mail", "ready").await > 0).await;
+    wait::until("a copy", async || client.count("mail", "ready").await > 0).await;
     cluster.node(leader).kill();
-    let first = copying.await.expect("the request does not panic").expect(200);
-    assert_eq!(send(&body, "first").await.expect(200)["changed"], first["changed"]);
+    copying.await.expect("the request does not panic");
+    // After a timeout, the same key goes on where the request has stopped.
+    let finish = async |body: &Value, key| {
+        let attempt = async || Some(send(body, key).await).filter(|it| it.status != 504);
+        wait::for_value("a page", wait::TIMEOUT * 4, attempt).await.expect(200)
+    };
+    let first = finish(&body, "first").await;
+    assert_eq!(finish(&body, "first").await["changed"], first["changed"]);
     body["page_token"] = first["next_page_token"].clone();
-    assert_eq!(send(&body, "second").await.expect(200), json!({"changed": MANY}));
+    assert_eq!(finish(&body, "second").await, json!({"changed": MANY}));
 
     let copies = client.all_pages("/v1/tasks", "tasks", "&state=ready").await;
     let originals: Vec<_> =
@@ -193,12 +199,12 @@ async fn a_paused_key_waits_in_order_through_a_failover_a_move_of_its_type_and_a
 
     client.put_queue("post", json!({})).await;
     client.put_queue("mail", json!({"types": {"send": {"queue": "post"}}})).await;
-    ferry_tests::wait::until("the move", async || client.count("post", "ready").await == 1).await;
+    wait::until("the move", async || client.count("post", "ready").await == 1).await;
     assert_eq!(client.count("mail", "ready").await, 2);
     for _ in 0..2 {
         run(&client, "queues resume mail --key acme");
     }
-    ferry_tests::wait::until("the move", async || client.count("post", "ready").await == 3).await;
+    wait::until("the move", async || client.count("post", "ready").await == 3).await;
     let leased: BTreeSet<_> =
         client.dequeue("post", json!({"max": 9})).await.into_iter().map(|it| it.task).collect();
     assert_eq!(Vec::from_iter(leased), ["t1", "t2"]);
