@@ -51,6 +51,7 @@ def test_a_selection_is_changed_in_pages_and_paused_by_key(app, name):
     app.jobs(key="acme").pause()
     [key] = app.jobs(name="mail").count_by_key()
     assert (key["key"], key["paused"], key["counts"]["scheduled"]) == ("acme", True, len(jobs))
+    assert app.jobs(labels={"a": "b,c"}, state="dead").count_by_key()[0]["counts"]["scheduled"] == 0
     asyncio.run(app.jobs(key="acme").aresume())
     assert not app.jobs(key="acme").count_by_key()[0]["paused"]
     with pytest.raises(ValueError, match="only a key and a queue"):

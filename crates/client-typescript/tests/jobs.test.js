@@ -50,6 +50,7 @@ test("a selection is changed in pages, and paused by key", async () => {
   await ferry.jobs({ key: "acme" }).pause();
   const [{ key, paused, counts }] = await ferry.jobs({ name: "mail" }).countByKey();
   assert.deepEqual([key, paused, counts.scheduled], ["acme", true, 10_001]);
+  assert.equal((await ferry.jobs({ labels: { a: "b,c" }, state: "dead" }).countByKey())[0].counts.scheduled, 0);
   await ferry.jobs({ key: "acme" }).resume();
   assert.equal((await ferry.jobs().countByKey())[0].paused, false);
   await assert.rejects(ferry.jobs({ key: "acme", state: "ready" }).pause(), /only a key and a queue/);

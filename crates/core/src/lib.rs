@@ -73,7 +73,7 @@ pub use machine::archive::ArchiveSearch;
 pub use machine::dead_letter::Death;
 pub use machine::memory::{RoomLine, Usage};
 pub use machine::query::failures::{FailureCounts, FailureView};
-pub use machine::query::keys::{KeyCounts, KeyView};
+pub use machine::query::keys::{KeyCounts, KeyView, KeyedTask};
 pub use machine::restore::RestoreBuilder;
 pub use machine::{Applied, Machine, Outcome};
 pub use rejection::Rejection;

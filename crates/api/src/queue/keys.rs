@@ -1,7 +1,5 @@
-use ferry_types::limits::{
-    KEY_BYTES_MAX, LABEL_VALUE_BYTES_MAX, PAGE_DEFAULT, PAGE_MAX, TASKS_GROUPED_DEFAULT,
-};
-use ferry_types::{FailureId, LimitName, TaskId, Timestamp};
+use ferry_types::limits::{KEY_BYTES_MAX, PAGE_DEFAULT, PAGE_MAX, TASKS_GROUPED_DEFAULT};
+use ferry_types::{LimitName, TaskId, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_with::skip_serializing_none;
@@ -30,20 +28,11 @@ impl KeyRequest {
     }
 }
 
-/// The query of `GET /v1/queues/{queue}/keys`.
+/// The query of `GET /v1/queues/{queue}/keys`, besides the filters of tasks.
 #[skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct KeysQuery {
-    /// Only this key.
-    #[schemars(length(min = 1, max = KEY_BYTES_MAX))]
-    pub key: Option<String>,
-    /// Counts only tasks of this type.
-    #[serde(rename = "type")]
-    #[schemars(length(min = 1, max = LABEL_VALUE_BYTES_MAX))]
-    pub task_type: Option<String>,
-    /// Counts only tasks whose last error belongs to this group of `GET /v1/failures`.
-    pub failure: Option<FailureId>,
     /// The maximum number of keys.
     #[schemars(range(min = 1, max = PAGE_MAX), extend("default" = PAGE_DEFAULT))]
     pub limit: Option<usize>,

@@ -70,8 +70,8 @@ pub struct QueueSettings {
     /// waiting tasks that have none of their own.
     #[schemars(range(min = 1, max = millis(DELAY_MAX)))]
     pub ttl_ms: Option<u64>,
-    /// The time for which succeeded, cancelled and expired tasks are kept, in milliseconds. If the
-    /// cluster has more than 1,000,000, the queue with the most loses its oldest earlier. With 0,
+    /// The time for which succeeded, cancelled and expired tasks are kept, in milliseconds. Only a
+    /// full disk ends it earlier. With 0,
     /// tasks are deleted at once: a repeated ack or a request for the result returns 404.
     #[serde(deserialize_with = "json::or_result_retention")]
     #[schemars(range(min = 0, max = millis(DELAY_MAX)))]

@@ -177,7 +177,8 @@ pub struct TaskDocument {
     /// The number of children that it has started, including those that ran again; left out if it is 0.
     #[serde(default, skip_serializing_if = "json::is_zero")]
     pub children: u32,
-    /// The number of those that have not ended; left out if it is 0.
+    /// The number of those that have not ended; left out if it is 0. The children of a request with `summed` end
+    /// together.
     #[serde(default, skip_serializing_if = "json::is_zero")]
     pub unfinished_children: u32,
     /// The number of the last chunk of its output; left out without one.

@@ -1,5 +1,6 @@
 use clap::Args;
-use ferry_api::{FailureDocument, FailuresQuery, error_summary};
+use ferry_api::{FailureDocument, FailuresQuery, TaskFilter, TaskState, TasksQuery, error_summary};
+use ferry_client::Client;
 use ferry_types::QueueName;
 
 use crate::arguments::Global;
@@ -37,6 +38,24 @@ impl Failures {
             );
         }
         Ok(())
+    }
+}
+
+/// Says where the dead letters of a row are. The row counts them as dead, but they are ready in another queue.
+pub(super) async fn point_to_dead_letters(client: &Client, filter: TaskFilter) {
+    let (Some(failure), queue) = (filter.failure, filter.queue.clone()) else { return };
+    let ready = TaskFilter { queue: None, state: Some(TaskState::Ready), ..filter };
+    let Ok(found) = client.tasks(&TasksQuery { limit: Some(1), ..ready.into() }).await else {
+        return;
+    };
+    let letter = found
+        .tasks
+        .first()
+        .filter(|it| it.moved_from.is_some() && Some(&it.queue) != queue.as_ref());
+    if let Some(queue) = letter.map(|it| &it.queue) {
+        eprintln!(
+            "tasks with this error are dead letters in {queue}; return them with `ferry tasks move --queue {queue} --failure {failure}`"
+        );
     }
 }
 

@@ -104,7 +104,7 @@ enum Action {
     /// Make scheduled or retrying tasks ready immediately
     RunNow(OneOrMany),
     /// Delete tasks that are not leased
-    Delete(Many),
+    Delete(OneOrMany),
     /// Run succeeded tasks again as new ones, with all their effects; needs --since, --newer-than or --max
     Copy(Many),
     /// Move tasks out of --queue; for a move at a rate, use `ferry queues move`
@@ -166,7 +166,7 @@ impl Tasks {
             Some(Action::RunNow(tasks)) => {
                 tasks.run(global, |task| client.run_now(task), TaskAction::RunNow, |_| {}).await
             }
-            Some(Action::Delete(tasks)) => tasks.run(global, TaskAction::Delete, |_| {}).await,
+            Some(Action::Delete(tasks)) => tasks.delete(global).await,
             Some(Action::Copy(tasks)) => tasks.run(global, TaskAction::Copy, |_| {}).await,
             Some(Action::Move { tasks, to, records }) => {
                 tasks

@@ -18,6 +18,9 @@ use crate::failure::{Failure, until_reachable};
 pub(crate) use progress::Progress;
 use signals::Stage;
 
+/// Time between the looks of a draining worker at the pauses of its queues.
+const PAUSE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
 #[derive(Debug, Args)]
 pub(crate) struct WorkerOptions {
     /// Queues, in order of preference
@@ -53,6 +56,9 @@ impl WorkerOptions {
         let client = until_reachable(|| global.bulk_client()).await?;
         warn_of_missing_queues(&client, &self.queues).await?;
         progress.start(&self.queues, concurrency as u64);
+        if self.drain {
+            tokio::spawn(name_pauses(client.clone(), self.queues.clone(), Arc::clone(&progress)));
+        }
         let mut worker = Worker::new(client, self.queues)
             .concurrency(concurrency)
             .listener(move |event| progress.handle(&event));
@@ -109,6 +115,25 @@ impl Run<'_> {
             std::process::exit(code);
         }
         Ok(outcome?)
+    }
+}
+
+/// Names the pauses that keep queues from becoming empty, each time that they change.
+async fn name_pauses(client: Client, queues: Vec<QueueName>, progress: Arc<Progress>) {
+    let mut known = vec![None; queues.len()];
+    loop {
+        tokio::time::sleep(PAUSE_CHECK_INTERVAL).await;
+        for (name, known) in queues.iter().zip(&mut known) {
+            let Ok(queue) = client.queue(name).await else { continue };
+            let advice = match queue.paused_keys.first() {
+                _ if queue.counts.ready == 0 => None,
+                _ if queue.paused => Some(format!("{name} is paused, so --drain waits for `ferry queues resume {name}`")),
+                key => key.map(|key| format!("the key {key} is paused in {name}, so --drain waits for its tasks; `ferry queues keys {name}` lists them")),
+            };
+            if std::mem::replace(known, advice.clone()) != advice {
+                advice.iter().for_each(|line| progress.message(line));
+            }
+        }
     }
 }
 

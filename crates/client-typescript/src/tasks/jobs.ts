@@ -77,15 +77,7 @@ export class Jobs {
 
   /** Returns up to `limit` jobs, oldest first. */
   async list(limit: number = 100): Promise<JobStatus<unknown>[]> {
-    const { labels, ...others } = this.#filter;
-    const query = new URLSearchParams(others);
-    if (labels)
-      query.set(
-        "labels",
-        Object.entries(labels)
-          .map((pair) => pair.join("=").replaceAll(",", ",,"))
-          .join(),
-      );
+    const query = this.#query();
     const found: JobStatus<unknown>[] = [];
     while (found.length < limit && query.get("page_token") !== "") {
       query.set("limit", String(Math.min(limit - found.length, PAGE_ITEMS)));
@@ -147,13 +139,11 @@ export class Jobs {
     return this.#setPaused("resume");
   }
 
-  /**
-   * Counts the unfinished and dead jobs of the paused keys, and then of the largest. Select only by `queue`, `name`,
-   * `key` and `failure`.
-   */
+  /** Counts the unfinished and dead jobs of the paused keys, and then of the largest. */
   async countByKey(limit: number = 100): Promise<Api["KeyDocument"][]> {
-    const { queue, ...others } = this.#filter;
-    const query = new URLSearchParams([...Object.entries(others), ["limit", limit]].map((pair) => pair.map(String)));
+    const [{ queue }, query] = [this.#filter, this.#query()];
+    query.delete("queue");
+    query.set("limit", String(limit));
     return (await this.#request<Api["KeyList"]>("GET", `${pathOf("queues", queue, "keys")}?${query}`))?.keys ?? [];
   }
 
@@ -171,6 +161,19 @@ export class Jobs {
   async purge(): Promise<number> {
     if (!this.#filter.state) throw new TypeError('purge needs a state, as in jobs({ state: "dead" })');
     return this.#change("delete");
+  }
+
+  #query(): URLSearchParams {
+    const { labels, ...others } = this.#filter;
+    const query = new URLSearchParams(others);
+    if (labels)
+      query.set(
+        "labels",
+        Object.entries(labels)
+          .map((pair) => pair.join("=").replaceAll(",", ",,"))
+          .join(),
+      );
+    return query;
   }
 
   async #setPaused(action: string): Promise<void> {

@@ -1,8 +1,8 @@
 use ferry_api::{
-    ForecastDocument, ForecastQuery, KeyList, KeyRequest, KeysQuery, LimitDocument, LimitList,
-    LimitSettings, MoveList, MoveRequest, Moved, PageQuery, PurgeRequest, Purged, PurgedState,
-    QueueDocument, QueueList, QueueSettings, RedriveRequest, Redriven, ScheduleDocument,
-    ScheduleList, ScheduleSettings, read_response, routes,
+    ForecastDocument, ForecastQuery, KeyList, KeyRequest, LimitDocument, LimitList, LimitSettings,
+    MoveList, MoveRequest, Moved, PageQuery, PurgeRequest, Purged, PurgedState, QueueDocument,
+    QueueList, QueueSettings, RedriveRequest, Redriven, ScheduleDocument, ScheduleList,
+    ScheduleSettings, TaskFilter, TasksQuery, read_response, routes,
 };
 use ferry_types::{LimitName, QueueName, ScheduleName};
 use serde::Serialize;
@@ -64,9 +64,10 @@ impl Client {
         self.act(routes::PAUSE_QUEUE, queue.as_str())
     }
 
-    /// Counts the unfinished and dead tasks of a queue by key.
-    pub fn keys(&self, queue: &QueueName, query: &KeysQuery) -> Request<KeyList> {
-        self.read(routes::LIST_KEYS, Some(queue.as_str()), query)
+    /// Counts the unfinished and dead tasks of a queue that match a filter, for up to `limit` keys.
+    pub fn keys(&self, queue: &QueueName, filter: TaskFilter, limit: usize) -> Request<KeyList> {
+        let query = TasksQuery { queue: None, limit: Some(limit), ..filter.into() };
+        self.read(routes::LIST_KEYS, Some(queue.as_str()), &query)
     }
 
     /// Pauses the tasks of a queue that have a key. The others run on.

@@ -126,6 +126,11 @@ impl Client {
         self.act(routes::CANCEL, &task.to_string())
     }
 
+    /// Deletes a task that is not leased, with its payload and history.
+    pub fn delete_task(&self, task: TaskId) -> Request<()> {
+        self.act(routes::DELETE_TASK, &task.to_string())
+    }
+
     /// Makes a dead task ready again and resets its attempts.
     pub fn retry(&self, task: TaskId) -> Request<TaskDocument> {
         self.act(routes::RETRY, &task.to_string())

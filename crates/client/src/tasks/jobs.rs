@@ -1,8 +1,8 @@
 //! The jobs that match a filter.
 
 use ferry_api::{
-    ChangeTasksRequest, ChangedTasks, Code, KeyDocument, KeysQuery, OldRecords, TaskAction,
-    TaskChanges, TaskDocument, TaskFilter, TasksQuery,
+    ChangeTasksRequest, ChangedTasks, Code, KeyDocument, OldRecords, TaskAction, TaskChanges,
+    TaskDocument, TaskFilter, TasksQuery,
 };
 use ferry_types::QueueName;
 use ferry_types::limits::PAGE_MAX;
@@ -119,18 +119,11 @@ impl Jobs {
         self.app.client()?.resume_key(queue, key).await
     }
 
-    /// Counts the unfinished and dead jobs of up to `limit` keys: the paused ones, and then the largest. The
-    /// filter may have a queue, a type, a key and a failure.
+    /// Counts the unfinished and dead jobs of up to `limit` keys: the paused ones, and then the largest.
     pub async fn count_by_key(&self, limit: usize) -> Result<Vec<KeyDocument>, Error> {
-        let mut rest = self.filter.clone();
-        let (key, task_type, failure) =
-            (rest.key.take(), rest.task_type.take(), rest.failure.take());
-        let queue = rest.queue.take().filter(|_| rest == TaskFilter::default());
-        let queue = queue.ok_or(Error::Invalid(
-            "count_by_key needs a filter with only a queue, type, key or failure".into(),
-        ))?;
-        let query = KeysQuery { key, task_type, failure, limit: Some(limit), count_max: None };
-        Ok(or_nothing(self.app.client()?.keys(&queue, &query).await)?.keys)
+        let queue = self.filter.queue.as_ref();
+        let queue = queue.ok_or(Error::Invalid("count_by_key needs a queue".into()))?;
+        Ok(or_nothing(self.app.client()?.keys(queue, self.filter.clone(), limit).await)?.keys)
     }
 
     fn only_key(&self) -> Result<(&QueueName, &str), Error> {

@@ -96,6 +96,12 @@ pub struct Durable {
     /// The first of the tasks that count as one child together with this one, or 0.
     #[prost(uint64, tag = "24")]
     pub summed_with: u64,
+    /// Number of summed tasks beyond the one child as which each request counts.
+    #[prost(uint32, tag = "25")]
+    pub further_children: u32,
+    /// Number of those whose outcome it has got.
+    #[prost(uint32, tag = "26")]
+    pub further_outcomes: u32,
 }
 
 impl Durable {
@@ -107,6 +113,12 @@ impl Durable {
         self.bytes += bytes;
         self.children += record.count;
         self.outcomes += u32::from(kind == RecordKind::Outcome);
+        let further = if kind == RecordKind::Outcome {
+            &mut self.further_outcomes
+        } else {
+            &mut self.further_children
+        };
+        *further = further.saturating_add(record.summed.saturating_sub(1));
         if kind == RecordKind::Signal {
             self.signals += 1;
             self.signal_bytes += bytes;
@@ -127,10 +139,18 @@ impl Durable {
             signal_bytes: self.signal_bytes.checked_sub(dropped.signal_bytes)?,
             notes: self.notes.checked_sub(dropped.notes)?,
             note_bytes: self.note_bytes.checked_sub(dropped.note_bytes)?,
-            children: 0,
-            outcomes: 0,
-            ..self
+            ..self.without_children()
         })
+    }
+
+    pub(crate) const fn without_children(self) -> Self {
+        Self { children: 0, outcomes: 0, further_children: 0, further_outcomes: 0, ..self }
+    }
+
+    /// Returns the number of tasks that it has started, and of those whose outcome is missing.
+    pub const fn child_tasks(&self) -> (u32, u32) {
+        let all = self.children.saturating_add(self.further_children);
+        (all, all.saturating_sub(self.outcomes).saturating_sub(self.further_outcomes))
     }
 
     pub const fn unfinished_children(&self) -> u32 {

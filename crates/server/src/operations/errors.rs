@@ -40,7 +40,7 @@ pub(crate) async fn with_errors(
 }
 
 /// Returns those errors that a filter accepts, in order.
-pub(super) async fn matching(
+pub(crate) async fn matching(
     services: &Services,
     request: &ApiRequest,
     index: LogIndex,

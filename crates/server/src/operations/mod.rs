@@ -33,7 +33,7 @@ pub(crate) use archive::{Scope, SearchStep, view_task, view_workflow};
 pub(crate) use cluster_change::{ClusterChange, change_cluster};
 pub(crate) use combined::CombinedProposals;
 pub(crate) use dequeue::DequeueOperation;
-pub(crate) use errors::with_errors;
+pub(crate) use errors::{matching as matching_errors, with_errors};
 pub(crate) use event_stream::TaskEventStream;
 pub(crate) use find_tasks::find_tasks;
 pub(crate) use leader_router::{LeaderRouter, RequestKind};

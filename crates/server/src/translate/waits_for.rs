@@ -57,7 +57,9 @@ fn in_step(until: Timestamp, durable: &Durable, now: Timestamp) -> WaitsFor {
         );
         return WaitsFor { until: Some(until), ..because(WaitReason::Time, message) };
     }
-    let children = match durable.wake.outcomes.saturating_sub(durable.outcomes) {
+    let awaited = durable.wake.outcomes.saturating_sub(durable.outcomes);
+    let awaits_all = awaited == durable.unfinished_children();
+    let children = match if awaits_all { durable.child_tasks().1 } else { awaited } {
         0 => None,
         1 => Some("1 child".to_owned()),
         count => Some(format!("{count} children")),

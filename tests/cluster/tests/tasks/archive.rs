@@ -187,11 +187,17 @@ async fn summed_children_report_once_when_each_has_ended() {
     let tasks = vec![json!({"payload": 1}); 1_000];
     let call = json!({"name": "all", "queue": "parts", "tasks": tasks, "summed": true});
     client.settle(&parent, "children", call).await.expect(201);
+    let children = async || {
+        let task = client.task("t1").await;
+        json!([task["children"], task["unfinished_children"]])
+    };
+    assert_eq!(children().await, json!([1_000, 1_000]));
     kill(&client, &take(&client, "parts").await).await;
     client.post("/v1/tasks/t2/retry", json!({})).await.expect(200);
     settle_all(&client, "parts", &json!({"action": "ack"})).await;
     let values = column(&client, "/v1/tasks/t1/records", "value").await;
     assert_eq!(values, json!([null, {"succeeded": 999, "failed": 1}]));
+    assert_eq!(children().await, json!([1_000, null]));
     let steps = run(&client, "tasks steps t1");
     assert!(steps.contains("1,000 started; counted: 999 succeeded, 1 failed"), "{steps}");
 }

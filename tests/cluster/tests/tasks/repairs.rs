@@ -211,6 +211,33 @@ async fn a_paused_key_waits_in_order_through_a_failover_a_move_of_its_type_and_a
 }
 
 #[tokio::test]
+async fn the_id_of_a_failure_leads_to_its_dead_letters_and_deletes_no_success() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    client.put_queue("parked", json!({})).await;
+    client.put_queue("mail", json!({"dead_letter_queue": "parked"})).await;
+    for (key, end) in [("acme", "x"), ("globex", "y"), ("initech", "y")] {
+        client.enqueue("mail", json!({"payload": 1, "key": key})).await;
+        let error = format!("no route\n{}", end.repeat(3_000));
+        settle_all(&client, "mail", &json!({"action": "nack", "dead": true, "error": error})).await;
+    }
+    let keys = client.get("/v1/queues/parked/keys?error=xx&state=ready").await.expect(200);
+    assert_eq!([&keys["keys"][0]["key"], &keys["keys"][1]], [&json!("acme"), &Value::Null]);
+    let failure = client.task("t1").await["failure"].as_str().expect("it has failed").to_owned();
+    for command in [&["tasks", "retry"][..], &["queues", "keys", "mail"]] {
+        let output = ferry(client.base(), &[command, &["--failure", &failure]].concat(), "").ok();
+        assert!(output.stderr.contains("ferry tasks move --queue parked"), "{}", output.stderr);
+    }
+    run(&client, &format!("tasks move --queue parked --failure {failure} --max 1"));
+    settle_all(&client, "mail", &json!({"action": "ack"})).await;
+    assert_eq!(run(&client, "tasks delete t2"), "deleted t2\n");
+    let delete = format!("tasks delete --failure {failure}");
+    assert_eq!(run(&client, &delete), "deleted 1 task\n");
+    assert_eq!(client.task("t1").await["state"], "succeeded");
+    assert_eq!(run(&client, &format!("{delete} --state succeeded")), "deleted 1 task\n");
+}
+
+#[tokio::test]
 async fn the_rust_library_repairs_a_selection() -> Result<(), ferry_client::tasks::BoxError> {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);

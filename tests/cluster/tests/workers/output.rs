@@ -1,6 +1,6 @@
 //! The output of commands, and the lines that `ferry work` prints about them.
 
-use ferry_tests::{Cluster, RunningCommand, ferry, wait};
+use ferry_tests::{Cluster, RunningCommand, ferry, ferry_command, wait};
 use serde_json::{Value, json};
 
 #[tokio::test]
@@ -103,4 +103,22 @@ async fn a_command_that_cannot_start_gets_advice() {
         let ran = ferry(client.base(), &["work", "mail", "--", program], "");
         assert!(ran.code == Some(1) && ran.stderr.contains(advice), "{}", ran.stderr);
     }
+}
+
+#[tokio::test]
+async fn a_draining_worker_names_the_pause_that_it_waits_for() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    client.enqueue("mail", json!({"payload": 1, "key": "acme"})).await;
+    ferry(client.base(), &["queues", "pause", "mail", "--key", "acme"], "").ok();
+    let log = tempfile::NamedTempFile::new().expect("a file can be created");
+    let mut work =
+        ferry_command(&["--server", client.base(), "work", "mail", "--drain", "--", "true"]);
+    work.stderr(log.reopen().expect("the file exists"));
+    let worker = RunningCommand::with_streams(work);
+    let says = |text| std::fs::read_to_string(log.path()).is_ok_and(|it| it.contains(text));
+    wait::until("the advice", async || says("the key acme is paused in mail")).await;
+    ferry(client.base(), &["queues", "resume", "mail", "--key", "acme"], "").ok();
+    worker.wait().await.ok();
+    assert!(says("1 done, 0 failed"));
 }

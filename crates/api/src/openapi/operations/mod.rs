@@ -189,6 +189,21 @@ impl Operation {
         self
     }
 
+    /// Adds the filters of a list of tasks to the query of a route whose path names the queue.
+    fn task_filters(mut self) -> Self {
+        fn is_filter(name: &str) -> bool {
+            name != "queue" && field_names::<crate::TaskFilter>().contains(&name)
+        }
+        self.query_names
+            .extend(field_names::<crate::TasksQuery>().iter().filter(|it| is_filter(it)));
+        self.parameters.push(|schemas| {
+            let mut all = schemas.parameters::<crate::TasksQuery>("query");
+            all.retain(|it| it["name"].as_str().is_some_and(is_filter));
+            all
+        });
+        self
+    }
+
     fn headers<T: JsonSchema>(mut self) -> Self {
         self.parameters.push(|schemas| schemas.parameters::<T>("header"));
         self

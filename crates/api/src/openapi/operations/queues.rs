@@ -66,6 +66,7 @@ pub(super) fn queues() -> Vec<Operation> {
         .returns::<Moved>(200)
         .fails(&[Code::QueueNotFound, Code::QueueFull]),
         read(LIST_KEYS, "listKeys", "Count the unfinished and dead tasks of a queue by key.")
+            .task_filters()
             .query::<KeysQuery>()
             .returns::<KeyList>(200)
             .fails(&missing),

@@ -1,8 +1,9 @@
 use clap::Args;
-use ferry_api::{KeyDocument, KeysQuery};
+use ferry_api::{KeyDocument, TaskFilter};
 use ferry_types::{FailureId, QueueName};
 
 use crate::arguments::Global;
+use crate::command::failures::point_to_dead_letters;
 use crate::document::{Document, fetch};
 use crate::failure::Failure;
 use crate::output::{self, Table, cell};
@@ -27,9 +28,11 @@ pub(super) struct Keys {
 impl Keys {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let Self { queue, key, task_type, failure, limit } = self;
-        let query = KeysQuery { key, task_type, failure, limit: Some(limit), count_max: None };
-        let list = fetch(global.client()?.keys(&queue, &query)).await?;
+        let (client, filter) =
+            (global.client()?, TaskFilter { key, task_type, failure, ..TaskFilter::default() });
+        let list = fetch(client.keys(&queue, filter.clone(), limit)).await?;
         global.output().show_all(&list.items("keys")?, "no task with a key matches", table)?;
+        point_to_dead_letters(&client, TaskFilter { queue: Some(queue), ..filter }).await;
         if list.partly_counted {
             eprintln!("there are too many tasks or keys to count all; name a key, or use --type");
         }

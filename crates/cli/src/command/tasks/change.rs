@@ -12,6 +12,7 @@ use ferry_types::{TaskId, Timestamp};
 
 use super::Filter;
 use crate::arguments::{self, Global};
+use crate::command::failures::point_to_dead_letters;
 use crate::command::records::{skipped_with, some_of};
 use crate::document::fetch;
 use crate::failure::Failure;
@@ -104,6 +105,15 @@ impl OneOrMany {
         self.task.is_some()
     }
 
+    pub(super) async fn delete(self, global: &Global) -> Result<(), Failure> {
+        let Some(task) = self.task else {
+            return self.many.run(global, TaskAction::Delete, |_| {}).await;
+        };
+        global.client()?.delete_task(task).await?;
+        let deleted = ChangedTasks { changed: 1, ..ChangedTasks::default() };
+        global.output().show(&deleted, |_| format!("deleted {task}"))
+    }
+
     /// `complete` sets the further fields of a change of many tasks.
     pub(super) async fn run(
         self,
@@ -137,6 +147,10 @@ impl Many {
         let client = global.bulk_client().await?;
         // These read each task from the disk, so one request may not have enough time.
         let is_slow = action == TaskAction::Copy || request.from_step.is_some();
+        if action == TaskAction::Retry {
+            // Afterwards, the retried tasks would be ready too.
+            point_to_dead_letters(&client, request.filter.clone()).await;
+        }
         let mut total = 0;
         if !dry_run && io::stderr().is_terminal() {
             let preview = ChangeTasksRequest { dry_run: true, ..request.clone() };

@@ -8,10 +8,14 @@ use crate::output::{self, Table, cell};
 use crate::payload;
 
 pub(super) fn logs(reports: &[Document<ReportDocument>]) -> String {
+    let mut previous = 0;
     let paragraph = |report: &Document<ReportDocument>| {
+        let has_restarted =
+            std::mem::replace(&mut previous, report.attempt) > report.attempt.saturating_sub(1);
+        let restart = if has_restarted { " after a new start" } else { "" };
         let progress =
             report.progress.as_ref().map(|it| format!(", progress {it}")).unwrap_or_default();
-        let head = format!("Attempt {}, until {}{progress}", report.attempt, report.at);
+        let head = format!("Attempt {}{restart}, until {}{progress}", report.attempt, report.at);
         let lines = [head].into_iter().chain(report.log.iter().map(|line| format!("  {line}")));
         error_text(&lines.collect::<Vec<_>>().join("\n"))
     };

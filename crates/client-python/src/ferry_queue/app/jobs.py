@@ -164,7 +164,7 @@ class Jobs:
     def count_by_key(self, limit: int = 100) -> builtins.list[dict[str, Any]]:
         """Counts the unfinished and dead jobs of the paused keys, and then of the largest.
 
-        Select only by `queue`, `name`, `key` and `failure`. The items are those of the HTTP API.
+        The items are those of the HTTP API.
         """
         return self._producer.run(self._count_by_key(limit))
 
@@ -206,12 +206,16 @@ class Jobs:
         found = yield from self._documents(1)
         return Job(self._producer, found[0]["id"]) if found else None
 
-    def _documents(self, limit: int) -> Operation[builtins.list[dict[str, Any]]]:
+    def _query(self) -> dict[str, Any]:
         query = self._filter.copy()
         if labels := query.get("labels"):
             query["labels"] = ",".join(
                 f"{name}={it}".replace(",", ",,") for name, it in labels.items()
             )
+        return query
+
+    def _documents(self, limit: int) -> Operation[builtins.list[dict[str, Any]]]:
+        query = self._query()
         found: builtins.list[dict[str, Any]] = []
         while len(found) < limit and query.get("page_token", True):
             query["limit"] = min(limit - len(found), PAGE_ITEMS)
@@ -221,7 +225,7 @@ class Jobs:
         return found
 
     def _count_by_key(self, limit: int) -> Operation[builtins.list[dict[str, Any]]]:
-        query = {**self._filter, "limit": limit}
+        query = {**self._query(), "limit": limit}
         request = Request.read("queues", query.pop("queue"), "keys", query=query)
         return [*(yield from self._producer.request(request)).get("keys", ())]
 

@@ -241,8 +241,17 @@ impl Machine {
         if let Some(queue) = command.to.clone().filter(|queue| !self.has_queue(queue)) {
             return Err(Rejection::QueueNotFound(QueueNotFound { queue }));
         }
+        // A task keeps its last error when a later attempt succeeds.
+        let spares_successes = command.filter.failure.is_some()
+            && command.filter.state.is_none()
+            && self.has(Feature::Repairs);
         let is_changeable = |id, task: &Task| match command.action() {
             _ if skips_all => true,
+            TaskAction::Delete
+                if spares_successes && task.state().name() == StateName::Succeeded =>
+            {
+                false
+            }
             TaskAction::Delete => command.force || !task.has_lease(),
             TaskAction::Move => self.destination(id, task, command.to.as_deref()).is_some(),
             TaskAction::Retry => !task.is_undone() || self.has(Feature::Compensation),

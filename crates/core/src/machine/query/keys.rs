@@ -11,6 +11,7 @@ use crate::machine::Machine;
 use crate::machine::queue::ScopePart;
 use crate::machine::search::{Found, Search};
 use crate::rejection::StateCounts;
+use crate::row::ErrorKey;
 use crate::{Direction, StateName};
 
 /// Number of keys at which a count forgets the smaller half, so that it needs little memory.
@@ -38,6 +39,16 @@ pub struct KeyCounts {
     keys: BTreeMap<String, (StateCounts, TaskId, Timestamp)>,
 }
 
+/// A task with a key, which is not counted yet.
+pub struct KeyedTask {
+    key: String,
+    state: StateName,
+    id: TaskId,
+    enqueued_at: Timestamp,
+    /// The task matches only if this error on disk does.
+    pub error: Option<ErrorKey>,
+}
+
 impl KeyCounts {
     /// The filter must name a queue.
     pub fn new(filter: TaskFilter) -> Self {
@@ -47,6 +58,22 @@ impl KeyCounts {
     pub const fn is_complete(&self) -> bool {
         self.has_ended && !self.has_forgotten
     }
+
+    pub fn add(&mut self, tasks: Vec<KeyedTask>) {
+        for KeyedTask { key, state, id, enqueued_at, .. } in tasks {
+            let first = (StateCounts::default(), id, enqueued_at);
+            let (tasks, ..) = self.keys.entry(key).or_insert(first);
+            tasks.of_mut(state).into_iter().for_each(|count| *count += 1);
+        }
+        if self.keys.len() > KEYS_MAX {
+            let mut sizes: Vec<u64> = self.keys.values().map(|it| size(&it.0)).collect();
+            let median = *sizes.select_nth_unstable(KEYS_MAX / 2).1;
+            // Some of the small keys stay, so that the list is not empty.
+            let mut small = 0..KEYS_MAX / 10;
+            self.keys.retain(|_, it| size(&it.0) > median || small.next().is_some());
+            self.has_forgotten = true;
+        }
+    }
 }
 
 const fn size(counts: &StateCounts) -> u64 {
@@ -54,8 +81,8 @@ const fn size(counts: &StateCounts) -> u64 {
 }
 
 impl Machine {
-    /// Counts a bounded number of further tasks. Returns their number, or `None` at the end.
-    pub fn count_keys(&self, counts: &mut KeyCounts) -> Option<usize> {
+    /// Returns a bounded number of further tasks, or `None` at the end.
+    pub fn tasks_to_count(&self, counts: &mut KeyCounts) -> Option<Vec<KeyedTask>> {
         use StateName::{Blocked, Dead, Leased, Ready, Retrying, Scheduled};
         let search = (!counts.has_ended).then_some(Search {
             filter: &counts.filter,
@@ -68,20 +95,13 @@ impl Machine {
         let found = self.search(&search, |_, task| task.key().is_some());
         let Found { ids, next, .. } = found.unwrap_or_default();
         (counts.after, counts.has_ended) = (next, next.is_none());
-        for (id, task) in ids.iter().filter_map(|id| Some((*id, self.tasks.get(*id)?))) {
-            let first = (StateCounts::default(), id, task.enqueued_at);
-            let (tasks, ..) = counts.keys.entry(task.key()?.into()).or_insert(first);
-            tasks.of_mut(task.state().name()).into_iter().for_each(|count| *count += 1);
-        }
-        if counts.keys.len() > KEYS_MAX {
-            let mut sizes: Vec<u64> = counts.keys.values().map(|it| size(&it.0)).collect();
-            let median = *sizes.select_nth_unstable(KEYS_MAX / 2).1;
-            // Some of the small keys stay, so that the list is not empty.
-            let mut small = 0..KEYS_MAX / 10;
-            counts.keys.retain(|_, it| size(&it.0) > median || small.next().is_some());
-            counts.has_forgotten = true;
-        }
-        Some(ids.len())
+        let keyed = |id| {
+            let task = self.tasks.get(id)?;
+            let (key, state) = (task.key()?.into(), task.state().name());
+            let error = counts.filter.error_text().and_then(|_| self.error_key(id));
+            Some(KeyedTask { key, state, id, enqueued_at: task.enqueued_at, error })
+        };
+        Some(ids.into_iter().filter_map(keyed).collect())
     }
 
     /// Returns up to `limit` keys: the paused ones, and then those with the most tasks.

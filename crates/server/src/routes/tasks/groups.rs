@@ -3,12 +3,12 @@
 use axum::response::Response;
 use ferry_api::{FailureList, KeyDocument, KeyList, routes};
 use ferry_core::rejection::QueueNotFound;
-use ferry_core::{KeyCounts, Machine, Rejection};
+use ferry_core::{KeyCounts, Rejection};
 use ferry_types::limits::TASKS_GROUPED_DEFAULT;
 use ferry_types::{Permission, QueueName};
 
 use crate::access::{self, Grants};
-use crate::operations::prepare_read;
+use crate::operations::{matching_errors, prepare_read};
 use crate::request::{ApiRequest, NAME_GRAMMAR, Page, PathParam};
 use crate::response::{ApiError, Exit};
 use crate::state::Services;
@@ -30,9 +30,11 @@ pub(in crate::routes) async fn failures(
     let mut counts = access::view(&services, &request, |_, machine, grants| {
         Ok(machine.failures_to_count(task_type, |queue| is_included(grants, queue)))
     })?;
-    let step =
-        |machine: &Machine| (!counts.is_complete()).then(|| machine.count_failures(&mut counts));
-    count_in_steps(&services, &request, step).await?;
+    let mut effort = Effort::of(&request)?;
+    while !counts.is_complete() && effort.is_left() {
+        let counted = services.replica.view(|_, machine| machine.count_failures(&mut counts));
+        effort.spend(counted).await;
+    }
     let partly_counted = !counts.is_complete();
     let (index, views) = access::view(&services, &request, |index, machine, grants| {
         Ok((index, machine.failures(task_type, limit, |queue| is_included(grants, queue), counts)))
@@ -51,10 +53,20 @@ pub(in crate::routes) async fn keys(
     let (now, offset) = (services.replica.now(), services.replica.time_offset());
     let mut filter = TaskSearch::parse(&request.query, now, offset)?.filter;
     filter.queue = Some(queue.as_str().into());
-    let (mut counts, limit) = (KeyCounts::new(filter), Page::parse(&request)?.limit);
+    let (mut counts, limit) = (KeyCounts::new(filter.clone()), Page::parse(&request)?.limit);
     let freshness = prepare_read(&services, &request).await?;
     check_queue(&services, &request, &queue)?;
-    count_in_steps(&services, &request, |machine| machine.count_keys(&mut counts)).await?;
+    let mut effort = Effort::of(&request)?;
+    while effort.is_left()
+        && let (index, Some(mut tasks)) =
+            services.replica.view(|index, machine| (index, machine.tasks_to_count(&mut counts)))
+    {
+        effort.spend(tasks.len()).await;
+        let errors = tasks.iter().filter_map(|task| task.error).collect();
+        let errors = matching_errors(&services, &request, index, errors, &filter).await?;
+        tasks.retain(|task| task.error.is_none_or(|error| errors.contains(&error)));
+        counts.add(tasks);
+    }
     let mut list = KeyList::default();
     list.partly_counted = !counts.is_complete();
     let (index, views, sees_limits) =
@@ -89,21 +101,24 @@ fn check_queue(
     })
 }
 
-/// Repeats `step`, which returns the number of counted tasks, until it has nothing left to count or the
-/// request has had enough.
-async fn count_in_steps(
-    services: &Services,
-    request: &ApiRequest,
-    mut step: impl FnMut(&Machine) -> Option<usize>,
-) -> Result<(), ApiError> {
-    let max = request.query.parsed("count_max", "a number of tasks")?;
-    let mut left: u64 = max.unwrap_or(TASKS_GROUPED_DEFAULT);
-    while left > 0
-        && request.remaining() > request.timeout / 2
-        && let Some(count) = services.replica.view(|_, machine| step(machine))
-    {
-        left = left.saturating_sub(count as u64);
+/// The tasks that a request may still count, in the first half of its time.
+struct Effort<'a> {
+    request: &'a ApiRequest,
+    tasks: u64,
+}
+
+impl<'a> Effort<'a> {
+    fn of(request: &'a ApiRequest) -> Result<Self, ApiError> {
+        let max = request.query.parsed("count_max", "a number of tasks")?;
+        Ok(Self { request, tasks: max.unwrap_or(TASKS_GROUPED_DEFAULT) })
+    }
+
+    fn is_left(&self) -> bool {
+        self.tasks > 0 && self.request.remaining() > self.request.timeout / 2
+    }
+
+    async fn spend(&mut self, tasks: usize) {
+        self.tasks = self.tasks.saturating_sub(tasks as u64);
         tokio::task::yield_now().await;
     }
-    Ok(())
 }

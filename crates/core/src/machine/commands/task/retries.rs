@@ -81,7 +81,7 @@ impl ApplyContext<'_> {
     pub(crate) fn discard_records(&mut self, id: TaskId) {
         let first_child = self.machine.counters.next_task;
         self.begin_life(id, |durable, life| {
-            (durable.children, durable.outcomes) = (0, 0);
+            *durable = durable.without_children();
             let ignored = durable.records - durable.signals;
             Life { first_child, inherited: durable.records, ignored, ..life }
         });
