@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { api } from "./api.ts";
-import { browser, confirmed, open, page, press } from "./person.ts";
+import { browser, confirmed, open, page, press, row } from "./person.ts";
 
 const node = process.argv[3];
 /** Parsing would change the numbers and the order, and a form would change the line breaks. */
@@ -113,7 +113,12 @@ assert.deepEqual([cron, paused, overlap, jitter_ms, kept.type, kept.locks], ["0 
 await open("/schedules/edits");
 await press("Run now");
 await confirmed("The task of edits was enqueued.");
-assert.equal((await stored(shownTask())).type, task.type);
+const run = await stored(shownTask());
+assert.equal(run.type, task.type);
+await open("/schedules/edits");
+await row(run.id).waitFor();
+await press("Run now");
+await page.getByText(`the task ${run.id} is ready, and its schedule skips overlaps`).waitFor();
 await api("DELETE", "/v1/schedules/edits");
 
 // A limit.

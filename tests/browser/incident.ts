@@ -87,7 +87,12 @@ await api("PUT", "/v1/queues/parcels", { dead_letter_queue: "parked" });
 await kill("parcels", "no address", ["a", "b"]);
 await open("/tasks?queue=parked");
 await page.locator("tbody a").first().click();
-await page.getByRole("link", { name: "Move those with this error back" }).click();
+await page.getByRole("link", { name: "Move those with this error back" }).waitFor();
+await open("/failures?queue=parcels");
+await press("Retry");
+await page.getByRole("link", { name: "List all tasks with this error" }).click();
+await page.locator("#letters a").click();
+await page.waitForURL(/queue=parked/);
 if (!(await page.locator("#repairs[open]").count())) await page.getByText("Repair all tasks of this search").click();
 await press("Move them");
 await press("Move 2 tasks");
@@ -178,11 +183,31 @@ await press("Retry");
 await confirmed("is tried again.");
 assert.equal((await api("GET", `/v1/tasks/${job}`)).state, "ready");
 
+// Of many waiting children, only a late one has a failing child.
+await api("POST", "/v1/queues/wide/tasks", { payload: 0 });
+const take = async (max: number) => (await api("POST", "/v1/queues/wide/dequeue", { max, lease_ms: 600_000 })).tasks;
+const [root] = await take(1);
+await api("POST", `/v1/leases/${root.lease.id}/children`, { name: "all", queue: "wide", ...many(40, (n) => ({ payload: n })) });
+await api("POST", `/v1/leases/${(await take(40))[30].lease.id}/children`, { name: "one", queue: "wide", tasks: [{ payload: 1 }] });
+await settle("wide", { action: "nack", delay_ms: 600_000, error: "deep down" });
+await open(`/tasks/${root.id}`);
+assert.match(await page.locator("#children tbody tr").nth(1).innerText(), /retrying.*deep down/s);
+
+// A reload shows all of a long output again.
+const lines = Array.from({ length: 1_500 }, (_, n) => `${n} ${"x".repeat(80)}\n`);
+for (let first = 0; first < lines.length; first += 100)
+  await api("POST", `/v1/leases/${root.lease.id}/extend`, { report: { output: lines.slice(first, first + 100), output_offset: first } });
+const output = async () => page.locator("#output pre", { hasText: "1499 x" }).textContent();
+assert.equal(await output(), lines.join(""));
+await api("POST", `/v1/leases/${root.lease.id}/ack`, {});
+await page.reload();
+assert.equal(await output(), lines.join(""));
+
 // A schedule shows its firings on its own clock.
 await api("PUT", "/v1/schedules/tokyo", { cron: "30 9 * * *", timezone: "Asia/Tokyo", queue: "bills", task: { payload: 1 } });
 await open("/schedules/tokyo");
 assert.equal(await page.getByText("09:30:00 +09:00").count(), 5);
 
 await api("DELETE", "/v1/schedules/tokyo");
-for (const queue of ["bills", "calm", "hay", "parcels", "parked", "far", "near", "family"]) await api("DELETE", `/v1/queues/${queue}?force=true`);
+for (const queue of ["bills", "calm", "hay", "parcels", "parked", "far", "near", "family", "wide"]) await api("DELETE", `/v1/queues/${queue}?force=true`);
 await browser.close();

@@ -12,6 +12,7 @@ EXEMPT_ROUTES = {
     "POST /v1/cluster/set-time": "the history itself uses it to let time pass",
     "GET /v1/cluster/backup": "the law of reloads uses it",
     "GET /v1/cluster/liveness": "changes no task; the suite failover loses nodes",
+    "POST /v1/logout": "changes no task; the suite browser ends sessions",
     "GET /v1/events": "a stream without payloads; the model test compares the events",
     "GET /v1/workers/{worker}/assignments": "a stream; the model test assigns tasks",
 }

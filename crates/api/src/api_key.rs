@@ -11,6 +11,15 @@ use serde_with::skip_serializing_none;
 use crate::InvalidField;
 use crate::json::{self, OptionalRfc3339, Rfc3339};
 
+/// The body of `POST /v1/logout`.
+#[derive(Clone, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct LogoutRequest {
+    /// The value of the cookie `ferry_session`.
+    pub session: String,
+}
+
 /// An API key: the body of `PUT /v1/api-keys/{api_key}`. It replaces all earlier settings.
 ///
 /// A permission is a list of queues. `billing.*` selects all queues whose names begin with

@@ -299,6 +299,9 @@ routes! {
     "/v1/schedules/{schedule}/resume" {
         RESUME_SCHEDULE = Post, Queue(Manage);
     }
+    "/v1/schedules/{schedule}/run-now" {
+        RUN_SCHEDULE = Post, Queue(Manage);
+    }
     "/v1/history" {
         GET_HISTORY = Get, AllQueues(Read);
     }
@@ -343,6 +346,9 @@ routes! {
     }
     "/v1/permissions" {
         GET_PERMISSIONS = Get, AnyKey;
+    }
+    "/v1/logout" {
+        LOG_OUT = Post, AnyKey;
     }
     "/v1/audit" {
         LIST_AUDIT = Get, Access::Admin;

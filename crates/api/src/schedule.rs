@@ -276,6 +276,20 @@ impl ScheduleRun {
     }
 }
 
+/// The response to `POST /v1/schedules/{schedule}/run-now`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct StartedRun {
+    /// The task.
+    pub id: TaskId,
+}
+
+impl From<TaskId> for StartedRun {
+    fn from(id: TaskId) -> Self {
+        Self { id }
+    }
+}
+
 /// A firing that enqueued no task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SkippedFiring {

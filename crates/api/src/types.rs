@@ -78,7 +78,7 @@ pub struct TypeFigures {
     pub wait: Option<Quantiles>,
     /// The times from a lease to its success or failure. Leases that end in a durable wait do not count.
     pub run: Option<Quantiles>,
-    /// Set if the median running time has at least doubled within the period.
+    /// Set if the median running time has at least doubled within the period, or within the last day.
     pub slower: Option<Trend>,
     /// Set if the share of failed attempts has at least doubled, and risen by ten points.
     pub failing: Option<Trend>,

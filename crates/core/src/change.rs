@@ -6,8 +6,8 @@ use ferry_types::{LogIndex, TaskId};
 use crate::row::{
     ApiKeyRow, ArchivedRow, AuditRow, CountersRow, EndedRow, ErrorKey, EventRow, FailureRow,
     IdempotencyRow, KeyBucketRow, KeyTurnRow, LeadersRow, LeftoverKey, LeftoverRow, LimitRow,
-    OutputRow, QueueRow, RecordRow, RecordSpan, ReleasedLockRow, ReportRow, ScheduleRow,
-    SegmentRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
+    LogoutsRow, OutputRow, QueueRow, RecordRow, RecordSpan, ReleasedLockRow, ReportRow,
+    ScheduleRow, SegmentRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
 };
 
 /// A row to write or delete on disk. The changes of an entry contain each row at most once, in its
@@ -56,6 +56,8 @@ pub enum Change {
     DeleteEvents(LogIndex),
     /// Replaces the list of recent leaders. There is one such row.
     PutLeaders(LeadersRow),
+    /// Replaces the list of ended sessions.
+    PutLogouts(LogoutsRow),
     /// Writes a named limit with its token bucket.
     PutLimit(LimitRow),
     /// Deletes a named limit by name.

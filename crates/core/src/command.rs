@@ -29,7 +29,7 @@ mod workflow;
 use bytes::Bytes;
 use ferry_types::limits::TABLE_BYTES_MAX;
 
-pub use api_key::{ApiKeySettings, DeleteApiKey, PutApiKey, SigningKey};
+pub use api_key::{ApiKeySettings, DeleteApiKey, LogOut, PutApiKey, SigningKey};
 pub use archive::{DropArchived, Lookup};
 pub use assign::{Assign, AssignPolicy, Assignment, BestFit, LeastLoaded};
 pub use audit::{Audit, RecordBackup, RecordChange};
@@ -47,7 +47,8 @@ pub use queue::{
     Annotation, DelayChange, DeleteQueue, PauseQueue, PutQueue, QueueSettings, RetryPolicy,
 };
 pub use schedule::{
-    CatchUp, Cron, DeleteSchedule, Fire, Firing, PutSchedule, Recurrence, ScheduleSettings,
+    CatchUp, Cron, DeleteSchedule, Fire, Firing, PutSchedule, Recurrence, RunSchedule,
+    ScheduleSettings,
 };
 pub use settle::{Ack, Action, Extend, Nack, Release, Report, RoomWait, Settle, Settlement};
 pub use sweep::{Awaited, ChangeTasks, ErrorMatches, Sweep, TaskAction, TaskFilter};
@@ -155,7 +156,7 @@ pub struct Proposal {
     /// Always set: [`Entry::read`] rejects proposals whose command is missing or unknown.
     #[prost(
         oneof = "Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 33, 34, 35, 36, 37, 38, 39, 40, 41, 43"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 33, 34, 35, 36, 37, 38, 39, 40, 41, 43, 44, 45"
     )]
     pub command: Option<Command>,
     /// Key under which the reply is cached. Without a key, the reply is not cached.
@@ -320,4 +321,10 @@ pub enum Command {
     /// Removes archived tasks whose retention has ended.
     #[prost(message, boxed, tag = "43")]
     DropArchived(Box<DropArchived>),
+    /// Enqueues the task of a schedule now. Its next firing stays.
+    #[prost(message, tag = "44")]
+    RunSchedule(RunSchedule),
+    /// Ends a session of the dashboard.
+    #[prost(message, tag = "45")]
+    LogOut(LogOut),
 }

@@ -133,6 +133,10 @@ pub enum Feature {
     AttemptReports,
     /// The children of a request can count as one, which reports their sums.
     Sums,
+    /// A schedule can run on request.
+    ManualRuns,
+    /// Logging out ends a session of the dashboard on all nodes.
+    Logouts,
 }
 
 impl Feature {
@@ -191,7 +195,9 @@ impl Feature {
             | Self::Repairs
             | Self::Archive
             | Self::AttemptReports
-            | Self::Sums => 5,
+            | Self::Sums
+            | Self::ManualRuns
+            | Self::Logouts => 5,
         }
     }
 }
@@ -229,6 +235,8 @@ impl Command {
                 Some(Feature::Sums)
             }
             Self::Import(all) if !all.copies.is_empty() => Some(Feature::Archive),
+            Self::RunSchedule(_) => Some(Feature::ManualRuns),
+            Self::LogOut(_) => Some(Feature::Logouts),
             Self::DropArchived(_) => Some(Feature::Archive),
             Self::PauseQueue(pause) if pause.key.is_some() => Some(Feature::PausedKeys),
             Self::ChangeTask(change) if change.has_options() => Some(Feature::Repairs),
@@ -292,6 +300,8 @@ impl fmt::Display for Feature {
             Self::Compensation => out.write_str("a retry that keeps or discards records"),
             Self::Precedence => out.write_str("a task type with handlers or another queue"),
             Self::Sums => out.write_str("a call without results"),
+            Self::ManualRuns => out.write_str("running a schedule now"),
+            Self::Logouts => out.write_str("ending a session"),
             Self::PausedKeys => out.write_str("pausing a key"),
             Self::Repairs => out.write_str("this change of tasks"),
             behaviour => write!(out, "{behaviour:?}"),

@@ -33,7 +33,7 @@ use std::collections::BTreeMap;
 
 use ferry_types::{LogIndex, TaskId, Timestamp};
 
-use crate::row::{CountersRow, LeftoverKey, LeftoverRow, TimeOffset};
+use crate::row::{CountersRow, LeftoverKey, LeftoverRow, LogoutsRow, TimeOffset};
 use crate::view::QueueTotals;
 use crate::{Change, Effect, Feature, Rejection, Reply};
 use queue::Queues;
@@ -82,6 +82,7 @@ pub struct Machine {
     leaders: Leaders,
     schedules: Schedules,
     api_keys: ApiKeys,
+    logouts: LogoutsRow,
     audit_log: AuditLog,
     failures: Failures,
     /// Statistics that this node collects, by queue number. They are neither stored nor compared.
@@ -123,6 +124,7 @@ impl Default for Machine {
             leaders: Leaders::default(),
             schedules: Schedules::default(),
             api_keys: ApiKeys::default(),
+            logouts: LogoutsRow::default(),
             audit_log: AuditLog::default(),
             failures: Failures::default(),
             stats: BTreeMap::new(),
@@ -150,6 +152,7 @@ impl PartialEq for Machine {
             leaders,
             schedules,
             api_keys,
+            logouts,
             audit_log,
             failures,
             stats: _,
@@ -170,6 +173,7 @@ impl PartialEq for Machine {
             && *leaders == other.leaders
             && *schedules == other.schedules
             && *api_keys == other.api_keys
+            && *logouts == other.logouts
             && *audit_log == other.audit_log
             && *failures == other.failures
     }

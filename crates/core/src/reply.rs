@@ -84,7 +84,7 @@ pub enum Reply {
     /// Reply to `DeleteSchedule`.
     #[prost(message, tag = "19")]
     ScheduleDeleted(ScheduleDeleted),
-    /// Reply to `Fire`.
+    /// Reply to `Fire` and `RunSchedule`.
     #[prost(message, tag = "20")]
     Fired(Fired),
     /// Reply to `PutApiKey`.
@@ -93,7 +93,7 @@ pub enum Reply {
     /// Reply to `DeleteApiKey`.
     #[prost(message, tag = "24")]
     ApiKeyDeleted(ApiKeyDeleted),
-    /// Reply to `RecordChange`, `RecordBackup` and `RecordBorrowing`.
+    /// Reply to `RecordChange`, `RecordBackup`, `RecordBorrowing` and `LogOut`.
     #[prost(message, tag = "25")]
     ChangeRecorded(ChangeRecorded),
     /// Only in stored rows, from format level 2.

@@ -19,7 +19,7 @@ use crate::event::EventName;
 use crate::reply::Reply;
 use crate::state::StateName;
 
-pub use api_key::{ApiKeyRow, AuditRow};
+pub use api_key::{ApiKeyRow, AuditRow, LogoutsRow};
 pub use archive::{ArchivedRow, SegmentRow};
 pub use event::{
     EventQueue, EventRow, FailureRow, HistoryEvent, HistoryRow, LeaderRow, LeadersRow, TaskEvent,

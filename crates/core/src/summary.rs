@@ -61,6 +61,8 @@ impl Command {
             Self::PutSchedule(it) => format!("put schedule {}", it.schedule),
             Self::DeleteSchedule(it) => format!("delete schedule {}", it.schedule),
             Self::Fire(it) => format!("fire schedule {}", it.schedule),
+            Self::RunSchedule(it) => format!("run schedule {}", it.schedule),
+            Self::LogOut(_) => "log out".into(),
             Self::PutApiKey(it) => format!("put API key {}", it.api_key),
             Self::DeleteApiKey(it) => format!("delete API key {}", it.api_key),
             Self::RecordChange(_) => "record a change".into(),

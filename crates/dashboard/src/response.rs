@@ -76,7 +76,12 @@ fn body(response: &Response<Bytes>) -> Result<&[u8], Problem> {
     }
     let problem = json::parse(response.body()).unwrap_or_default();
     let text = |name| problem.get_attr(name).ok()?.as_str().map(str::to_owned);
-    let detail = text("detail").unwrap_or_else(|| "The request failed.".into());
+    // The details of these are meant for programs.
+    let detail = match text("code").as_deref() {
+        Some("outcome_unknown") => "The cluster has not confirmed this in time. It may still take effect, so check before you repeat it.".into(),
+        Some("no_leader") => "The cluster has no leader now, so nothing has changed. Try again in a moment.".into(),
+        _ => text("detail").unwrap_or_else(|| "The request failed.".into()),
+    };
     Err(Problem { status: response.status(), detail, field: text("field") })
 }
 

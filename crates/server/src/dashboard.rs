@@ -11,17 +11,17 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use ferry_api::Code;
 use ferry_api::headers::FERRY_TIMEOUT_MS;
-use ferry_api::routes::Access;
+use ferry_api::routes::{Access, LOG_OUT};
 use ferry_dashboard::{Dashboard, FORM_BYTES_MAX, LOGIN, LOGOUT, SESSION_COOKIE, cookie, redirect};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use hyper::header::{ACCEPT, AUTHORIZATION, HeaderValue, SET_COOKIE};
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, SET_COOKIE};
 use hyper::http::request::Parts;
-use hyper::{HeaderMap, Method, Uri};
+use hyper::{HeaderMap, Method, StatusCode, Uri};
 use tokio::time::timeout;
 use tower::Service;
 
-use crate::access::{self, SESSION_TIME, new_session, secret_of_session};
+use crate::access::{self, SESSION_TIME, new_session, open_session};
 use crate::hosts;
 use crate::request::{Caller, ReceivedBody, read_body};
 use crate::response::ApiError;
@@ -74,9 +74,7 @@ impl Site {
         let (parts, body) = request.into_parts();
         let response = match (&parts.method, parts.uri.path()) {
             (&Method::POST, LOGIN) => self.log_in(&parts, body).await,
-            (&Method::POST, LOGOUT) => {
-                Ok(self.set_session(&parts, redirect(LOGIN), "", Duration::ZERO))
-            }
+            (&Method::POST, LOGOUT) => Ok(self.log_out(&parts).await),
             (_, LOGIN) => {
                 let query = parts.uri.query().unwrap_or_default();
                 Ok(self.dashboard.login(&field(query.as_bytes(), "next"), None))
@@ -179,6 +177,27 @@ impl Site {
         })
     }
 
+    /// Ends the session for copies of the cookie too, or says that it could not.
+    async fn log_out(&self, parts: &Parts) -> hyper::Response<Bytes> {
+        let mut response = redirect(LOGIN);
+        if let Some(authorization) = self.authorization(&parts.headers) {
+            let body = serde_json::json!({ "session": cookie(&parts.headers, SESSION_COOKIE) });
+            let request =
+                hyper::Request::post(LOG_OUT.path).header(CONTENT_TYPE, "application/json");
+            let request =
+                request.body(body.to_string().into()).expect("the request is well-formed");
+            let status = self
+                .call_api(request, Some(authorization), parts.extensions.get().cloned())
+                .await
+                .status();
+            if !status.is_success() && status != StatusCode::UNAUTHORIZED {
+                let error = "This browser is logged out, but the cluster has not confirmed it. A copy of the cookie may work for up to 12 hours.";
+                response = self.dashboard.login("/", Some(error));
+            }
+        }
+        self.set_session(parts, response, "", Duration::ZERO)
+    }
+
     /// # Errors
     /// The secret belongs to no API key.
     async fn session(&self, secret: &str) -> Result<String, ApiError> {
@@ -190,9 +209,9 @@ impl Site {
     /// Returns the header with the API key of the user, who may have no session.
     fn authorization(&self, headers: &HeaderMap) -> Option<HeaderValue> {
         let session = cookie(headers, SESSION_COOKIE)?;
-        let now = self.process.try_services()?.replica.now();
-        let operator_keys = &self.process.credentials.operator_keys;
-        bearer(&secret_of_session(operator_keys, session, now)?)
+        let services = self.process.try_services()?;
+        let (secret, end) = open_session(&services.operator_keys, session, services.replica.now())?;
+        bearer(&secret).filter(|_| services.replica.view(|_, machine| machine.has_session(end)))
     }
 
     /// Other sites and scripts cannot use the cookie.

@@ -185,7 +185,7 @@ fn the_format_page_lists_every_keyspace() {
                     coded.insert((tag(keyspace), format!("{:#04x}", key[1])));
                 }
             }
-            Keyspace::Counters | Keyspace::Leaders => {
+            Keyspace::Counters | Keyspace::Leaders | Keyspace::Logouts => {
                 coded.insert((tag(keyspace), "nothing".into()));
             }
             Keyspace::Queue => drop(coded.insert((tag(keyspace), "u32".into()))),

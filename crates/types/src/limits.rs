@@ -188,6 +188,10 @@ pub const KEYS_SETTLED_MAX: usize = 100_000;
 pub const LIMITS_MAX: usize = 1_000;
 /// Maximum number of API keys in a cluster, including expired ones.
 pub const API_KEYS_MAX: usize = 10_000;
+/// Maximum number of sessions of the dashboard that are known to have ended early. Beyond it, the oldest sessions end.
+pub const LOGOUTS_MAX: usize = 10_000;
+/// Maximum number of generations between a task and an ancestor by which a list finds it.
+pub const ANCESTORS_SEARCHED_MAX: usize = 32;
 /// Maximum number of secrets of an API key. A client can use the old one until it has the new one.
 pub const API_KEY_SECRETS_MAX: usize = 2;
 /// Maximum number of queue patterns in each permission of an API key.

@@ -249,6 +249,8 @@ fn cluster() -> Rows {
         ("Name of a cluster", characters(ClusterId::BYTES_MAX)),
         ("Difference between two clocks that still count as agreeing", time(CLOCK_TOLERANCE)),
         ("API keys in a cluster, including expired ones", count(API_KEYS_MAX)),
+        ("Generations that a search by `ancestor` covers", count(ANCESTORS_SEARCHED_MAX)),
+        ("Logouts in 12 hours; further ones also end the oldest sessions", count(LOGOUTS_MAX)),
         ("Name of an API key", characters(ApiKeyName::BYTES_MAX)),
         ("Secrets of an API key", count(API_KEY_SECRETS_MAX)),
         ("Queue patterns in each permission of an API key", count(API_KEY_QUEUES_MAX)),

@@ -105,10 +105,12 @@ pub struct TasksQuery {
     /// Only tasks that entered their state before this time.
     #[serde(with = "OptionalRfc3339")]
     pub until: Option<Timestamp>,
+    /// Only the unfinished and dead tasks that descend from this one.
+    pub ancestor: Option<TaskId>,
     /// Only tasks whose payload contains this text. A request searches up to 10,000 payloads, and
     /// the next page continues.
     pub payload: Option<String>,
-    /// Also counts the tasks in each state that match the filters other than `state` and `payload`.
+    /// Also counts the tasks in each state that match the filters other than `state`, `ancestor` and `payload`.
     #[schemars(extend("default" = false))]
     pub counts: Option<bool>,
     /// The order of the tasks, by their enqueue.

@@ -94,9 +94,10 @@ pub(crate) const RESOURCES: &[Resource] = &[
             LIST_SCHEDULES,
             PAUSE_SCHEDULE,
             RESUME_SCHEDULE,
+            RUN_SCHEDULE,
             DELETE_SCHEDULE,
         ],
-        schemas: &["Schedule", "Firing"],
+        schemas: &["Schedule", "Firing", "StartedRun"],
     },
     Resource {
         file: "applications.md",
@@ -177,9 +178,10 @@ pub(crate) const RESOURCES: &[Resource] = &[
             LIST_API_KEYS,
             DELETE_API_KEY,
             GET_PERMISSIONS,
+            LOG_OUT,
             LIST_AUDIT,
         ],
-        schemas: &["ApiKey"],
+        schemas: &["ApiKey", "Logout"],
     },
     Resource {
         file: "health.md",

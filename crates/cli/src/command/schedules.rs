@@ -53,6 +53,11 @@ enum Action {
         #[arg(long, value_name = "SCHEDULE", value_delimiter = ',', conflicts_with = "schedule")]
         except: Vec<ScheduleName>,
     },
+    /// Enqueue the task of a schedule now, unless --overlap forbids it
+    RunNow {
+        /// Schedule name
+        schedule: ScheduleName,
+    },
     /// Delete a schedule; tasks that it has enqueued stay
     Delete {
         /// Schedule name
@@ -144,6 +149,9 @@ impl Schedules {
                     output.show(&resumed, |it| format!("resumed {}", it.schedule))?;
                 }
                 Ok(())
+            }
+            Action::RunNow { schedule } => {
+                output.show(&fetch(client.run_schedule(&schedule)).await?, |run| run.id.to_string())
             }
             Action::Delete { schedule } => {
                 confirm(client.delete_schedule(&schedule), format!("deleted schedule {schedule}"))

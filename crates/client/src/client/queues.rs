@@ -2,7 +2,7 @@ use ferry_api::{
     ForecastDocument, ForecastQuery, KeyList, KeyRequest, LimitDocument, LimitList, LimitSettings,
     MoveList, MoveRequest, Moved, PageQuery, PurgeRequest, Purged, PurgedState, QueueDocument,
     QueueList, QueueSettings, RedriveRequest, Redriven, ScheduleDocument, ScheduleList,
-    ScheduleSettings, TaskFilter, TasksQuery, read_response, routes,
+    ScheduleSettings, StartedRun, TaskFilter, TasksQuery, read_response, routes,
 };
 use ferry_types::{LimitName, QueueName, ScheduleName};
 use serde::Serialize;
@@ -158,6 +158,11 @@ impl Client {
     /// Resumes a paused schedule.
     pub fn resume_schedule(&self, schedule: &ScheduleName) -> Request<()> {
         self.act(routes::RESUME_SCHEDULE, schedule.as_str())
+    }
+
+    /// Enqueues the task of a schedule now, as one of its runs.
+    pub fn run_schedule(&self, schedule: &ScheduleName) -> Request<StartedRun> {
+        self.act(routes::RUN_SCHEDULE, schedule.as_str())
     }
 
     /// Deletes a schedule. The tasks that it has enqueued stay.

@@ -72,3 +72,11 @@ pub struct DeleteApiKey {
     #[prost(string, tag = "1")]
     pub api_key: String,
 }
+
+/// Ends a session of the dashboard before its time.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct LogOut {
+    /// The replicated time at which the session would end, which identifies it.
+    #[prost(uint64, tag = "1")]
+    pub end_ms: u64,
+}

@@ -84,6 +84,14 @@ pub enum CatchUp {
     Outages = 3,
 }
 
+/// Enqueues the task of a schedule as one of its runs, even during a pause. The rule on overlaps applies.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct RunSchedule {
+    /// Name of an existing schedule. Otherwise the command is rejected.
+    #[prost(string, tag = "1")]
+    pub schedule: String,
+}
+
 /// Deletes a schedule. Tasks that it enqueued stay.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct DeleteSchedule {

@@ -313,6 +313,14 @@ impl Machine {
         open.map(|(session, worker)| worker_view(session, worker))
     }
 
+    /// Returns true if a task is a child of another one, or a child of such a task, as far as the memory has them.
+    pub fn descends_from(&self, id: TaskId, ancestor: TaskId) -> bool {
+        let parent = |id: &TaskId| Some(TaskId::new(self.tasks.get(*id)?.durable()?.parent));
+        std::iter::successors(parent(&id), parent)
+            .take(ferry_types::limits::ANCESTORS_SEARCHED_MAX)
+            .any(|it| it == ancestor)
+    }
+
     pub fn api_key(&self, name: &str) -> Option<ApiKeyView<'_>> {
         self.api_keys.get(name).map(api_key_view)
     }

@@ -13,8 +13,8 @@ use crate::machine::task::{OptionsPool, Task, TaskState};
 use crate::machine::workers::Worker;
 use crate::row::{
     ApiKeyRow, AuditRow, CountersRow, EndedRow, FailureRow, IdempotencyRow, KeyBucketRow,
-    KeyTurnRow, LeadersRow, LeftoverRow, LimitRow, QueueRow, ReleasedLockRow, ScheduleRow,
-    SegmentRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
+    KeyTurnRow, LeadersRow, LeftoverRow, LimitRow, LogoutsRow, QueueRow, ReleasedLockRow,
+    ScheduleRow, SegmentRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
 };
 
 /// Restores a state machine from its rows, which may be added in any order.
@@ -43,6 +43,7 @@ pub struct RestoreBuilder {
     audits: BTreeMap<u64, Box<str>>,
     failures: Vec<FailureRow>,
     segments: Segments,
+    pub(super) logouts: LogoutsRow,
     /// The first error found.
     error: Option<String>,
 }
@@ -212,7 +213,7 @@ impl RestoreBuilder {
         self.audits.iter().for_each(|(number, name)| machine.audit_log.restore(name, *number));
         self.failures.into_iter().try_for_each(|row| machine.restore_failure(row))?;
         self.leftovers.into_iter().for_each(|row| machine.add_leftover(row));
-        machine.leaders = Leaders::from_row(&leaders);
+        (machine.leaders, machine.logouts) = (Leaders::from_row(&leaders), self.logouts);
         Ok(machine)
     }
 

@@ -73,6 +73,7 @@ impl fmt::Display for Rejection {
                     }
                     Obstacle::GivenUp => ", and its parent has gone on without it",
                     Obstacle::PendingHandler => ", and its failure task has not succeeded yet",
+                    Obstacle::Overlap => ", and its schedule skips overlaps",
                     Obstacle::Started => ", and its steps or its parent rely on its payload",
                 };
                 write!(out, "the task t{} is {}{reason}", wrong.task, wrong.state())

@@ -27,7 +27,7 @@ pub struct TaskBusy {
     pub task: u64,
 }
 
-/// A reason why a task cannot run again, or with another payload.
+/// A reason why a task cannot run again, with another payload, or beside another run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
 #[repr(i32)]
 pub enum Obstacle {
@@ -43,4 +43,6 @@ pub enum Obstacle {
     PendingHandler = 4,
     /// Its recorded steps or its parent rely on its payload.
     Started = 5,
+    /// It is the last run of a schedule that skips overlaps.
+    Overlap = 6,
 }

@@ -27,3 +27,14 @@ pub struct AuditRow {
     #[prost(message, required, tag = "4")]
     pub audit: Audit,
 }
+
+/// The sessions of the dashboard that have ended early, by their regular ends. There is at most one such row.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct LogoutsRow {
+    /// Ascending replicated times.
+    #[prost(uint64, repeated, tag = "1")]
+    pub ends_ms: Vec<u64>,
+    /// All sessions up to this end have ended too, because the list had no room for one of them.
+    #[prost(uint64, tag = "2")]
+    pub all_until_ms: u64,
+}

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use ferry_core::command::{Record, RecordKind};
 use ferry_core::row::{
     ApiKeyRow, AuditRow, CountersRow, EndedRow, EventRow, FailureRow, IdempotencyRow, KeyBucketRow,
-    KeyTurnRow, LeadersRow, LeftoverKey, LeftoverRow, LimitRow, QueueRow, ReleasedLockRow,
-    ReportRow, ScheduleRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
+    KeyTurnRow, LeadersRow, LeftoverKey, LeftoverRow, LimitRow, LogoutsRow, QueueRow,
+    ReleasedLockRow, ReportRow, ScheduleRow, TaskRow, WaitRow, WorkerRow, WorkflowRow,
 };
 use ferry_core::{Change, Machine, RestoreBuilder, StateName};
 use ferry_types::TaskId;
@@ -26,6 +26,7 @@ pub(super) struct Stored {
     pub(super) leftovers: BTreeMap<LeftoverKey, LeftoverRow>,
     pub(super) events: BTreeMap<u64, EventRow>,
     leaders: Option<LeadersRow>,
+    logouts: Option<LogoutsRow>,
     /// The tasks whose payloads were deleted after them, with a failure task.
     pub(super) freed_payloads: BTreeSet<TaskId>,
     /// The tasks whose last change affected at most their time to live, unique key and records.
@@ -231,6 +232,10 @@ impl Stored {
                 self.leaders = Some(reencoded(row));
                 "leaders".into()
             }
+            Change::PutLogouts(row) => {
+                self.logouts = Some(reencoded(row));
+                "logouts".into()
+            }
             Change::PutLimit(row) => {
                 self.limits.insert(row.limit.clone(), reencoded(row));
                 format!("limit {}", row.limit)
@@ -336,6 +341,7 @@ impl Stored {
         self.tasks.values().rev().for_each(|row| restoring.task(row.clone()));
         self.queues.values().rev().for_each(|row| restoring.queue(row.clone()));
         self.leaders.iter().for_each(|row| restoring.leaders(row.clone()));
+        self.logouts.iter().for_each(|row| restoring.logouts(row.clone()));
         self.counters.iter().for_each(|row| restoring.counters(*row));
         restoring.finish().unwrap_or_else(|error| panic!("the rows are invalid: {error}"))
     }

@@ -352,6 +352,8 @@ impl Reference {
             | Command::RecordBackup(_)
             | Command::RecordBorrowing(_)
             | Command::DropArchived(_)
+            | Command::RunSchedule(_)
+            | Command::LogOut(_)
             | Command::Signal(_)
             | Command::RetryChildren(_)
             | Command::RetryFrom(_)

@@ -1,5 +1,6 @@
-use ferry_core::Entry;
-use ferry_core::row::{CountersRow, LeaderRow};
+use ferry_core::command::{LogOut, RunSchedule};
+use ferry_core::row::{CountersRow, LeaderRow, LogoutsRow};
+use ferry_core::{Command, Entry};
 
 use super::{rows, tick};
 use crate::Golden;
@@ -14,5 +15,13 @@ pub(crate) fn check(golden: &mut Golden) {
     let mut task = rows().task;
     (task.options.job_key, task.options.is_orphan) = (Some("t1:938".into()), true);
     golden.check(("row-task-job-key", task));
+    let run = Command::RunSchedule(RunSchedule { schedule: "s".into() });
+    for (name, command) in [
+        ("command-run-schedule", run),
+        ("command-log-out", Command::LogOut(LogOut { end_ms: 939 })),
+    ] {
+        golden.check((name, Entry { proposals: vec![command.into()], ..tick().1 }));
+    }
+    golden.check(("row-logouts", LogoutsRow { ends_ms: vec![940], all_until_ms: 941 }));
     super::sagas::check(golden);
 }

@@ -21,6 +21,8 @@ pub(crate) fn check(golden: &mut crate::Golden) {
     check_commands(golden);
     check_lives(golden);
     let durable = Durable {
+        further_children: 0,
+        further_outcomes: 0,
         guardian: 0,
         is_within_handler: false,
         step_index: 0,

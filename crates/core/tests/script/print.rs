@@ -210,6 +210,7 @@ fn rows(changes: &[Change]) -> Vec<String> {
             | Change::DeleteError(_)
             | Change::PutHistory(..)
             | Change::DeleteHistory(..)
+            | Change::PutLogouts(_)
             | Change::PutLeaders(_) => {}
             Change::PutLimit(row) => named.push(format!("limit {}", row.limit)),
             Change::DeleteLimit(name) => named.push(format!("-limit {name}")),

@@ -3,8 +3,8 @@
 
 use ferry_core::Command;
 use ferry_core::command::{
-    DeadLetter, DeadTask, Import, ImportedTask, Load, RecordBackup, RecordBorrowing, RetryChildren,
-    StartChildren, SubmitWorkflow, TaskIdentity, WorkflowTask,
+    DeadLetter, DeadTask, Import, ImportedTask, Load, LogOut, RecordBackup, RecordBorrowing,
+    RetryChildren, RunSchedule, StartChildren, SubmitWorkflow, TaskIdentity, WorkflowTask,
 };
 use ferry_types::limits::{
     DEPENDENCIES_MAX, DUE_PER_ENTRY_MAX, LARGE_ROW_BYTES, LOCK_CLASSES_MAX,
@@ -32,6 +32,10 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
         10 => Just(RandomCommand::Plain(Command::RetryFrom(Box::default()))),
         10 => Just(RandomCommand::Plain(Command::StartOver(Box::default()))),
         2 => Just(RandomCommand::Plain(backup)),
+        4 => prop_oneof![
+            (0..100_000_u64).prop_map(|end_ms| Command::LogOut(LogOut { end_ms })),
+            (1..4).prop_map(|it| Command::RunSchedule(RunSchedule { schedule: format!("s{it}") })),
+        ].prop_map(RandomCommand::Plain),
         2 => option::of(0..3_u64).prop_map(|tasks| {
             let since = tasks.map(|tasks| Load { tasks, growth_bytes: 1 });
             RandomCommand::Plain(Command::RecordBorrowing(RecordBorrowing { since }))

@@ -10,8 +10,7 @@ use crate::Api;
 use crate::format::encode;
 use crate::response::{self, Problem};
 
-/// Returns the body for the field `base` of a form: `task ID`, `schedule NAME`, `limit NAME`, or
-/// `task-of-schedule NAME`.
+/// Returns the body for the field `base` of a form: `task ID`, `schedule NAME` or `limit NAME`.
 ///
 /// # Errors
 /// The item does not exist, or the user may not read it.
@@ -20,7 +19,6 @@ pub(crate) async fn read(base: &str, api: Api<'_>) -> Result<Box<RawValue>, Prob
     Ok(match kind {
         "task" => json(&copy(get("tasks", name, api).await?)),
         "schedule" => json(&get::<ScheduleDocument>("schedules", name, api).await?.into_settings()),
-        "task-of-schedule" => json(&get::<ScheduleDocument>("schedules", name, api).await?.task),
         "limit" => {
             let LimitDocument { scope, max_concurrency, rate, limit: _, paused: _, leased: _ } =
                 get("limits", name, api).await?;

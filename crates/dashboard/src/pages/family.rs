@@ -1,5 +1,8 @@
 //! The durable steps of a task, and the tree of its children.
 
+use std::collections::BTreeMap;
+
+use ferry_api::headers::FERRY_TIMEOUT_MS;
 use ferry_api::{RecordList, TaskDocument, TaskList, TaskState};
 use ferry_types::TaskId;
 use http::StatusCode;
@@ -19,7 +22,10 @@ const ROWS_MAX: usize = 100;
 const TREE_MAX: usize = 24;
 /// Number of children of one task in the tree.
 const CHILDREN_MAX: usize = 6;
+/// Number of levels that are indented. Below them, the tree only leads to failing tasks.
 const DEPTH_MAX: usize = 4;
+/// Time limit of a search for failing descendants, which ends after half of it.
+const SEARCH_MS: u64 = 400;
 
 /// A line of the tree.
 #[derive(Serialize)]
@@ -47,7 +53,8 @@ async fn records(task: TaskId, api: Api<'_>) -> Result<RecordList, Problem> {
 pub(super) async fn timeline(path: &str, api: Api<'_>) -> Result<Value, Problem> {
     let task: TaskDocument = read(path, api).await?;
     let timeline = Timeline::new(&task, &records(task.id, api).await?, ROWS_MAX);
-    let (mut tree, mut next) = (Vec::new(), children(&task, &timeline, 0, api).await);
+    let (failing, is_partial) = failing_branches(&task, api).await;
+    let (mut tree, mut next) = (Vec::new(), children(task.id, &timeline, 0, &failing));
     while let Some((id, depth)) = next.pop().filter(|_| tree.len() < TREE_MAX) {
         // It may have been removed, or be in a queue that the user cannot read.
         let Ok(child) =
@@ -56,18 +63,21 @@ pub(super) async fn timeline(path: &str, api: Api<'_>) -> Result<Value, Problem>
             continue;
         };
         let (is_done, mut step) = (child.state == TaskState::Succeeded, None);
-        if !is_done {
+        if !is_done || failing.contains_key(&id) {
             let steps =
                 Timeline::new(&child, &records(id, api).await.unwrap_or_default(), ROWS_MAX);
-            next.extend(children(&child, &steps, depth + 1, api).await);
+            next.extend(children(id, &steps, depth + 1, &failing));
             step = steps.into_current();
         }
         let TaskDocument { task_type, state, attempt, children, last_error, .. } = child;
         let error = last_error.as_deref().filter(|_| !is_done).map(format::error_line);
+        let depth = depth.min(DEPTH_MAX - 1);
         tree.push(Descendant { id, depth, task_type, state, attempt, children, error, step });
     }
     let dead_ancestor = dead_ancestor(task.parent, api).await.map(|id| id.to_string());
-    Ok(context! { tree => Value::from(Serde(tree)), dead_ancestor, ..Value::from(Serde(timeline)) })
+    Ok(
+        context! { tree => Value::from(Serde(tree)), dead_ancestor, is_partial, ..Value::from(Serde(timeline)) },
+    )
 }
 
 /// Returns the highest of an unbroken line of dead ancestors. Its retry revives the others.
@@ -82,21 +92,50 @@ async fn dead_ancestor(mut parent: Option<TaskId>, api: Api<'_>) -> Option<TaskI
     highest
 }
 
+/// By parent, the children that lead to failing tasks.
+type Branches = BTreeMap<TaskId, Vec<TaskId>>;
+
+/// Finds some dead and retrying descendants, which the records of a task do not show. Also returns true if a
+/// search has ended early without any.
+async fn failing_branches(task: &TaskDocument, api: Api<'_>) -> (Branches, bool) {
+    let (mut branches, mut is_partial) = (Branches::new(), false);
+    for state in ["dead", "retrying"].into_iter().filter(|_| task.children > 0) {
+        let filter = format!("ancestor={}&state={state}&limit={}", task.id, CHILDREN_MAX / 2);
+        let Ok(mut request) = response::get(&format!("/v1/tasks?{filter}&consistency=stale"))
+        else {
+            continue;
+        };
+        request.headers_mut().insert(FERRY_TIMEOUT_MS, SEARCH_MS.into());
+        let list = response::document::<TaskList>(&api(request).await).ok();
+        is_partial |=
+            list.as_ref().is_none_or(|it| it.tasks.is_empty() && it.next_page_token.is_some());
+        for mut found in list.into_iter().flat_map(|it| it.tasks) {
+            while let Some(parent) = found.parent.filter(|_| found.id != task.id) {
+                let siblings = branches.entry(parent).or_default();
+                if siblings.contains(&found.id) {
+                    break;
+                }
+                siblings.push(found.id);
+                let Ok(next) = read(&format!("/v1/tasks/{parent}?consistency=stale"), api).await
+                else {
+                    break;
+                };
+                found = next;
+            }
+        }
+    }
+    (branches, is_partial)
+}
+
 /// Returns some children with their depth, the most troubled last.
-async fn children(
-    task: &TaskDocument,
+fn children(
+    task: TaskId,
     steps: &Timeline,
     depth: usize,
-    api: Api<'_>,
+    failing: &Branches,
 ) -> Vec<(TaskId, usize)> {
-    let mut ids = Vec::new();
-    // The records of a parent do not show which unfinished children are failing.
-    if task.unfinished_children > 0 {
-        let filter = format!("parent={}&state=retrying&limit={CHILDREN_MAX}", task.id);
-        let list: TaskList =
-            read(&format!("/v1/tasks?{filter}&consistency=stale"), api).await.unwrap_or_default();
-        ids.extend(list.tasks.iter().map(|child| child.id));
-    }
+    let mut ids = failing.get(&task).cloned().unwrap_or_default();
+    let count = if depth < DEPTH_MAX { CHILDREN_MAX } else { ids.len() };
     let mut calls: Vec<_> = steps.rows.iter().rev().collect();
     calls.sort_by_key(|row| row.urgency());
     for id in calls.into_iter().flat_map(|row| &row.children) {
@@ -104,7 +143,7 @@ async fn children(
             ids.push(*id);
         }
     }
-    ids.truncate(if depth < DEPTH_MAX { CHILDREN_MAX } else { 0 });
+    ids.truncate(count);
     ids.into_iter().rev().map(|id| (id, depth)).collect()
 }
 

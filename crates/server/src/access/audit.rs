@@ -62,6 +62,7 @@ fn stored_body(services: &Services, request: &ApiRequest, command: &Command) -> 
         | Command::RunNow(_)
         | Command::CancelWorkflow(_)
         | Command::DeleteSchedule(_)
+        | Command::RunSchedule(_)
         | Command::PutLimit(_)
         | Command::DeleteLimit(_)
         | Command::DeleteApiKey(_)
@@ -112,6 +113,7 @@ fn stored_body(services: &Services, request: &ApiRequest, command: &Command) -> 
         | Command::StartOver(_)
         | Command::EndSessions(_)
         | Command::Assign(_)
+        | Command::LogOut(_)
         | Command::Fire(_) => None,
     }
 }

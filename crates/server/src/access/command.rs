@@ -193,6 +193,9 @@ impl CommandCheck<'_> {
                 self.dependencies(std::slice::from_ref(&put.settings.task))
             }
             Command::DeleteSchedule(delete) => self.schedule(&delete.schedule),
+            Command::RunSchedule(run) => self.schedule(&run.schedule),
+            // Only its user knows a session.
+            Command::LogOut(_) => Ok(()),
             Command::PutWorker(put) => {
                 put.owner = self.grants.owner().into();
                 let mut queues = put.settings.queues.iter();

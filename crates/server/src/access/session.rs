@@ -1,7 +1,7 @@
 //! Sessions of people who use the dashboard.
 //!
 //! A session is the secret of an API key with an end, encrypted for a cookie. Someone who reads the
-//! cookie can use it until then, but does not learn the secret. All nodes have the digest of the
+//! cookie can use it until then or until a logout, but does not learn the secret. All nodes have the digest of the
 //! operator's key, from which the encryption key is derived, so a session is valid on all of them.
 //! The digest alone is not enough to create a session.
 
@@ -34,12 +34,12 @@ pub(crate) fn new_session(keys: &OperatorKeys, secret: &str, now: Timestamp) -> 
     BASE64_URL_SAFE_NO_PAD.encode([&nonce[..], &sealed].concat())
 }
 
-/// Returns the secret in a session, or `None` if the session has ended or is invalid.
-pub(crate) fn secret_of_session(
+/// Returns the secret and the end of a session, or `None` if it has reached that or is invalid.
+pub(crate) fn open_session(
     keys: &OperatorKeys,
     session: &str,
     now: Timestamp,
-) -> Option<String> {
+) -> Option<(String, Timestamp)> {
     let bytes = BASE64_URL_SAFE_NO_PAD.decode(session).ok()?;
     let (nonce, sealed) = bytes.split_at_checked(NONCE_LEN)?;
     let mut digests = keys.digests();
@@ -54,7 +54,7 @@ pub(crate) fn secret_of_session(
     })?;
     let (end, secret) = opened.split_at_checked(END_BYTES)?;
     let end = Timestamp::from_millis(u64::from_be_bytes(end.try_into().ok()?));
-    if end > now { String::from_utf8(secret.to_vec()).ok() } else { None }
+    (end > now).then_some((String::from_utf8(secret.to_vec()).ok()?, end))
 }
 
 fn encryption_key(digest: &Digest) -> LessSafeKey {
@@ -73,7 +73,7 @@ mod tests {
         keys.replace(vec![[1; 32]]).expect("the key is set");
         let now = Timestamp::from_millis(1_000);
         let session = new_session(&keys, "secret", now);
-        let open = |session: &str, now| secret_of_session(&keys, session, now);
+        let open = |session: &str, now| open_session(&keys, session, now).map(|it| it.0);
         assert_eq!(open(&session, now).as_deref(), Some("secret"));
         assert_eq!(open(&session, now + SESSION_TIME), None);
         let changed = if session.starts_with('A') { 'B' } else { 'A' };

@@ -202,6 +202,7 @@ impl Target {
             routes::PUT_QUEUE | routes::CHANGE_QUEUE | routes::CHANGE_TASK => json!({}),
             routes::ENQUEUE => json!({ "payload": 1 }),
             routes::PAUSE_KEY | routes::RESUME_KEY => json!({ "key": "k" }),
+            routes::LOG_OUT => json!({ "session": "s" }),
             routes::PURGE => json!({ "state": "dead" }),
             routes::CHANGE_TASKS => {
                 json!({ "action": "cancel", "filter": { "queue": queue } })

@@ -193,6 +193,7 @@ pub(super) fn demand(command: &Command) -> Demand {
             Demand::Tasks
         }
         Command::PutWorker(put) if put.settings.footprint() >= 4 * LARGE_ROW_BYTES => Demand::Tasks,
+        Command::RunSchedule(_) => Demand::Tasks,
         Command::Transact(transact) => settlements(transact.operations.len()),
         Command::Settle(settle) => settlements(settle.items.len()),
         Command::Dequeue(dequeue) => settlements(dequeue.settle.len() + dequeue.queues.len()),
@@ -222,6 +223,7 @@ pub(super) fn demand(command: &Command) -> Demand {
         | Command::PutLimit(_)
         | Command::DeleteSchedule(_)
         | Command::Fire(_)
+        | Command::LogOut(_)
         | Command::DeleteLimit(_)
         | Command::DrainWorker(_)
         | Command::DeleteWorker(_)

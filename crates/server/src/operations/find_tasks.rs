@@ -26,7 +26,9 @@ pub(crate) async fn find_tasks(
     page: &Page,
     after: Option<TaskId>,
 ) -> Result<(LogIndex, TaskList), ApiError> {
-    let (mut found, mut next, mut searched) = (Vec::new(), after, 0);
+    // Descendants are younger than their ancestor.
+    let start = search.ancestor.filter(|_| search.direction == Direction::Ascending);
+    let (mut found, mut next, mut searched) = (Vec::new(), after.max(start), 0);
     let (mut reads_errors, mut is_first) = (false, true);
     let index = loop {
         // One more than the page needs, to find out whether another page follows.
@@ -141,9 +143,14 @@ async fn step(
             grants.check(Permission::Read, queue)?;
         }
         let may_read = |queue: &QueueName| grants.allows(Permission::Read, queue.as_str());
-        Ok(machine.tasks(filter, direction, after, max, may_read))
+        let mut found = machine.tasks(filter, direction, after, max, may_read);
+        if let (Some(ancestor), Ok((views, _))) = (search.ancestor, &mut found) {
+            views.retain(|it| !it.state.is_archived() && machine.descends_from(it.id, ancestor));
+        }
+        Ok(found)
     };
-    let step = SearchStep { filter, direction, after, max, scope: Scope::Readable };
+    let scope = if search.ancestor.is_some() { Scope::Nothing } else { Scope::Readable };
+    let step = SearchStep { filter, direction, after, max, scope };
     let (index, (views, last)) = step.run(services, request, select, |view| view.id).await?;
     *next = last;
     Ok((index, views))

@@ -72,6 +72,8 @@ typed_commands! {
     DeleteLimit => LimitDeleted(reply::LimitDeleted),
     PutSchedule => SchedulePut(reply::SchedulePut),
     DeleteSchedule => ScheduleDeleted(reply::ScheduleDeleted),
+    RunSchedule => Fired(reply::Fired),
+    LogOut => ChangeRecorded(reply::ChangeRecorded),
     PutWorker => WorkerPut(reply::WorkerPut),
     DrainWorker => WorkerDrained(reply::WorkerDrained),
     DeleteWorker => WorkerDeleted(reply::WorkerDeleted),

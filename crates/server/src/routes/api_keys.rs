@@ -1,9 +1,9 @@
 //! API keys: create or replace, read, list and delete. Also lists the audit log.
 
 use axum::response::Response;
-use ferry_api::{ApiKeyDocument, ApiKeyList, ApiKeySettings, AuditList};
+use ferry_api::{ApiKeyDocument, ApiKeyList, ApiKeySettings, AuditList, LogoutRequest};
 use ferry_core::Machine;
-use ferry_core::command::{DeleteApiKey, PutApiKey};
+use ferry_core::command::{DeleteApiKey, LogOut, PutApiKey};
 use ferry_core::rejection::{ApiKeyNotFound, Rejection};
 use ferry_types::ApiKeyName;
 
@@ -72,6 +72,18 @@ pub(super) async fn delete(
     request: ApiRequest,
 ) -> Result<Response, Exit> {
     let build = || Ok(DeleteApiKey { api_key: api_key.as_str().into() });
+    let (applied, _) = propose(&services, &request, build).await?;
+    Ok(applied.no_content())
+}
+
+/// `POST /v1/logout`.
+pub(super) async fn log_out(services: Services, request: ApiRequest) -> Result<Response, Exit> {
+    let build = || {
+        let LogoutRequest { session, .. } = request.json()?;
+        let opened =
+            access::open_session(&services.operator_keys, &session, services.replica.now());
+        Ok(LogOut { end_ms: opened.map_or(0, |(_, end)| end.as_millis()) })
+    };
     let (applied, _) = propose(&services, &request, build).await?;
     Ok(applied.no_content())
 }

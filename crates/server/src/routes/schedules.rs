@@ -1,8 +1,8 @@
 //! Schedules: create or replace, pause, read, list and delete.
 
 use axum::response::Response;
-use ferry_api::{ScheduleDocument, ScheduleList, ScheduleSettings};
-use ferry_core::command::{self, DeleteSchedule, PutSchedule};
+use ferry_api::{ScheduleDocument, ScheduleList, ScheduleSettings, StartedRun};
+use ferry_core::command::{self, DeleteSchedule, PutSchedule, RunSchedule};
 use ferry_core::rejection::{Rejection, ScheduleNotFound};
 use ferry_core::reply::SchedulePut;
 use ferry_core::row::Run;
@@ -63,6 +63,19 @@ pub(super) async fn set_paused<const PAUSED: bool>(
         Err(denial) => replay(&services, &request, denial)?,
     };
     Ok(applied.no_content())
+}
+
+/// `POST /v1/schedules/{schedule}/run-now`.
+pub(super) async fn run_now(
+    PathParam(schedule): PathParam<ScheduleName>,
+    services: Services,
+    request: ApiRequest,
+) -> Result<Response, Exit> {
+    request.expect_no_fields()?;
+    let build = || Ok(RunSchedule { schedule: schedule.as_str().into() });
+    let (applied, fired) = propose(&services, &request, build).await?;
+    let task = fired.task.map(TaskId::new).ok_or_else(ApiError::outcome_unknown)?;
+    Ok(applied.created_or_ok(true, &StartedRun::from(task)))
 }
 
 /// `GET /v1/schedules/{schedule}`.

@@ -167,10 +167,12 @@ pub(super) fn problem(rejection: &Rejection) -> Problem {
                 Obstacle::PendingHandler => {
                     "wait for that task, or retry or delete it if it is dead"
                 }
+                Obstacle::Overlap => "wait for its end, or cancel it",
                 Obstacle::Started => "cancel it, and enqueue a new one",
                 Obstacle::None => "the operation is not allowed in this state",
             };
-            let needs_choice = !matches!(wrong.obstacle(), Obstacle::None | Obstacle::Started);
+            let needs_choice =
+                !matches!(wrong.obstacle(), Obstacle::None | Obstacle::Started | Obstacle::Overlap);
             let field = needs_choice.then(|| "records".into());
             let problem = Problem { field, ..with(Code::WrongState, advice) };
             let state = Some(task_state(wrong.state()));

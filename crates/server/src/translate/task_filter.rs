@@ -18,6 +18,7 @@ pub(crate) struct TaskSearch {
     pub(crate) direction: Direction,
     /// Text that the payloads must contain.
     pub(crate) payload: Option<String>,
+    pub(crate) ancestor: Option<TaskId>,
     pub(crate) wants_counts: bool,
 }
 
@@ -47,7 +48,8 @@ impl TaskSearch {
             waits_for: query.parsed("waits_for", "signal, children or sleep")?,
             labels: query.get("labels").map_or_else(|| Ok(BTreeMap::new()), labels)?,
             error: text("error"),
-            failure: query.parsed("failure", "an id from GET /v1/failures")?,
+            failure: query
+                .parsed("failure", "the id of a group of failures, such as f3c9a51e07b2d8846")?,
             min_age_ms: age("min_age_ms")?,
             max_age_ms: age("max_age_ms")?,
             since: time("since")?,
@@ -60,7 +62,14 @@ impl TaskSearch {
             Some(_) => return Err(ApiError::invalid("order", "must be oldest or newest")),
         };
         let (payload, wants_counts) = (text("payload"), query.flag("counts", false)?);
-        Ok(Self { filter: task_filter(filter, now, offset), direction, payload, wants_counts })
+        let ancestor = query.parsed("ancestor", "the id of a task, such as t42")?;
+        Ok(Self {
+            filter: task_filter(filter, now, offset),
+            direction,
+            payload,
+            ancestor,
+            wants_counts,
+        })
     }
 }
 

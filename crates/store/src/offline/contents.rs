@@ -140,6 +140,7 @@ impl Contents {
             | Keyspace::Leftover
             | Keyspace::KeyBucket
             | Keyspace::LaterReport
+            | Keyspace::Logouts
             | Keyspace::Segment
             | Keyspace::Index
             | Keyspace::ReleasedLock => {}

@@ -6,11 +6,11 @@ use prost::Message;
 
 use super::db::Memtable;
 use super::keyspace::{
-    APPLIED_KEY, COUNTERS_KEY, LEADERS_KEY, MEMBERSHIP_KEY, api_key_key, archived_key, audit_key,
-    bucket_key, ended_key, error_key, events_key, failure_key, history_key, idempotency_key,
-    index_key, lane_key, leftover_key, limit_key, output_key, payload_key, queue_key, record_key,
-    released_lock_key, report_slot_key, result_key, schedule_key, segment_key, task_key, wait_key,
-    worker_key, workflow_key,
+    APPLIED_KEY, COUNTERS_KEY, LEADERS_KEY, LOGOUTS_KEY, MEMBERSHIP_KEY, api_key_key, archived_key,
+    audit_key, bucket_key, ended_key, error_key, events_key, failure_key, history_key,
+    idempotency_key, index_key, lane_key, leftover_key, limit_key, output_key, payload_key,
+    queue_key, record_key, released_lock_key, report_slot_key, result_key, schedule_key,
+    segment_key, task_key, wait_key, worker_key, workflow_key,
 };
 use crate::row::{LogIdRow, StoredMembershipRow};
 use crate::{LogId, Membership};
@@ -92,6 +92,7 @@ fn add(table: &mut Memtable, change: &Change) {
             table.put(&events_key(LogIndex::new(events.index)), encoded(events));
         }
         Change::DeleteEvents(index) => table.delete(&events_key(*index)),
+        Change::PutLogouts(row) => table.put(&LOGOUTS_KEY, encoded(row)),
         Change::PutLeaders(leaders) => table.put(&LEADERS_KEY, encoded(leaders)),
         Change::PutLimit(limit) => table.put(&limit_key(&limit.limit), encoded(limit)),
         Change::DeleteLimit(name) => table.delete(&limit_key(name)),

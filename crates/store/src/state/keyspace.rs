@@ -69,11 +69,13 @@ pub(crate) enum Keyspace {
     Archived = 0x1e,
     /// Followed by the numbers of the segment, of the term and of the task. Has no value.
     Index = 0x1f,
+    /// A single row; the key is the tag.
+    Logouts = 0x20,
 }
 
 impl Keyspace {
     /// All types in the order of their tags.
-    pub(crate) const ALL: [Self; 31] = [
+    pub(crate) const ALL: [Self; 32] = [
         Self::Meta,
         Self::Counters,
         Self::Queue,
@@ -105,6 +107,7 @@ impl Keyspace {
         Self::Segment,
         Self::Archived,
         Self::Index,
+        Self::Logouts,
     ];
 
     /// The rows of tasks that are only on disk. Their keys begin with the task's number.
@@ -165,6 +168,8 @@ pub(crate) const HIDDEN_TYPE_PREFIX: [u8; 2] = [Keyspace::ReleasedLock as u8, 0x
 
 /// Key of the recent leaders and their first entries.
 pub(crate) const LEADERS_KEY: [u8; 1] = [Keyspace::Leaders as u8];
+
+pub(crate) const LOGOUTS_KEY: [u8; 1] = [Keyspace::Logouts as u8];
 
 /// Returns the key of a queue: tag, number (u32, big-endian).
 pub(crate) fn queue_key(id: u32) -> [u8; 5] {

@@ -92,6 +92,7 @@ pub(crate) fn loader(keyspace: Keyspace) -> Option<Loader> {
         Keyspace::Worker => |to, row| Message::decode(row).map(|row| to.worker(row)),
         Keyspace::Workflow => |to, row| Message::decode(row).map(|row| to.workflow(row)),
         Keyspace::Wait => |to, row| Message::decode(row).map(|row| to.wait(row)),
+        Keyspace::Logouts => |to, row| Message::decode(row).map(|row| to.logouts(row)),
         Keyspace::Leaders => |to, row| Message::decode(row).map(|row| to.leaders(row)),
     })
 }

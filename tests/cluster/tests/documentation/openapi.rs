@@ -46,6 +46,7 @@ async fn rejections_are_documented() {
         ("DELETE", "/v1/schedules/{schedule}", "none", Value::Null, 404),
         ("POST", "/v1/schedules/{schedule}/pause", "none", Value::Null, 404),
         ("POST", "/v1/schedules/{schedule}/resume", "none", Value::Null, 404),
+        ("POST", "/v1/schedules/{schedule}/run-now", "none", Value::Null, 404),
         ("PUT", "/v1/schedules/{schedule}", "s", json!({"cron": "* * * * *"}), 400),
         ("POST", "/v1/workflows", "", cycle, 422),
         ("GET", "/v1/workflows/{workflow}", "w99", Value::Null, 404),

@@ -32,6 +32,9 @@ pub(super) fn api_keys() -> Vec<Operation> {
         local(GET_PERMISSIONS, "getPermissions", "Get the permissions of the API key that asks.")
             .returns::<Permissions>(200)
             .fails(&[Code::NoLeader]),
+        write(LOG_OUT, "logOut", "End a session of the dashboard on all nodes. An unknown or ended one is ignored.")
+            .body::<LogoutRequest, LogoutRequest>(r#"{"session": "rJ3k"}"#)
+            .returns_nothing(),
         read(
             LIST_AUDIT,
             "listAudit",

@@ -181,6 +181,15 @@ pub(super) fn schedules() -> Vec<Operation> {
         write(RESUME_SCHEDULE, "resumeSchedule", "Resume a schedule. Its `catch_up` decides about the firings of the pause.")
             .returns_nothing()
             .fails(&missing),
+        write(
+            RUN_SCHEDULE,
+            "runSchedule",
+            "Enqueue the task of a schedule now, even during a pause. It counts as a run, so `overlap` applies. The \
+             next firing stays.",
+        )
+        .returns::<StartedRun>(201)
+        .fails(&missing)
+        .fails(&[Code::WrongState, Code::QueueNotFound, Code::QueueFull, Code::AlreadyExists]),
         write(DELETE_SCHEDULE, "deleteSchedule", "Delete a schedule. Its tasks are kept.")
             .returns_nothing()
             .fails(&missing),

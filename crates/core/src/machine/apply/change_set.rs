@@ -35,6 +35,7 @@ pub(crate) struct ChangeSet {
     /// Removed tasks that are runs of a schedule, with its name and their last state.
     pub(crate) removed_runs: Vec<(Box<str>, TaskId, StateName)>,
     pub(crate) api_keys: BTreeSet<Box<str>>,
+    pub(crate) has_logouts: bool,
     /// Rows of the audit log by number, or `None` if the row was removed.
     pub(crate) audit: BTreeMap<u64, Option<AuditRow>>,
     /// Failed attempts, which are counted at the end of the entry.

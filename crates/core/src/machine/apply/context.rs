@@ -93,8 +93,11 @@ impl<'a> ApplyContext<'a> {
         let capacity = std::mem::take(&mut self.changes.workers_with_capacity);
         let mut expired = std::mem::take(&mut self.changes.workers_with_expired_leases);
         let completed = std::mem::take(&mut self.changes.completed_tasks);
+        let logouts =
+            self.changes.has_logouts.then(|| Change::PutLogouts(self.machine.logouts.clone()));
         let StoredChanges { mut rows, wakeups } = self.changes.into_rows(self.machine, before);
         rows.extend(events);
+        rows.extend(logouts);
         if self.has_new_leader {
             rows.push(Change::PutLeaders(self.machine.leaders.row()));
         }

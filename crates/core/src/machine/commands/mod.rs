@@ -11,6 +11,7 @@ mod dequeue;
 mod enqueue;
 mod import;
 mod limit;
+mod logout;
 mod pending;
 mod queue;
 mod schedule;
@@ -179,6 +180,8 @@ impl ApplyContext<'_> {
                 self.delete_schedule(delete).map(Reply::ScheduleDeleted)
             }
             Command::Fire(fire) => self.fire(&fire).map(Reply::Fired),
+            Command::RunSchedule(run) => self.run_schedule(&run.schedule).map(Reply::Fired),
+            Command::LogOut(log_out) => Ok(Reply::ChangeRecorded(self.log_out(log_out))),
             Command::DeleteLimit(delete) => self.delete_limit(&delete).map(Reply::LimitDeleted),
             Command::PutWorker(put) => self.put_worker(*put).map(Reply::WorkerPut),
             Command::DrainWorker(drain) => self.drain_worker(drain).map(Reply::WorkerDrained),

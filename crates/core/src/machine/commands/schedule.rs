@@ -6,7 +6,7 @@ use crate::command::{CatchUp, DeleteSchedule, Enqueue, Fire, Firing, PutSchedule
 use crate::machine::apply::ApplyContext;
 use crate::machine::tables::Schedule;
 use crate::machine::task::Task;
-use crate::rejection::{FiringOutdated, ScheduleNotFound, TooManySchedules};
+use crate::rejection::{FiringOutdated, Obstacle, ScheduleNotFound, TooManySchedules, WrongState};
 use crate::reply::{Fired, ScheduleDeleted, SchedulePut};
 use crate::row::{Run, Skip, SkipReason};
 use crate::{Feature, Rejection};
@@ -87,19 +87,11 @@ impl ApplyContext<'_> {
         let outcome = match self.reason_to_skip(&schedule, command.missed) {
             _ if command.only_moves => Err(SkipReason::None),
             Some(reason) => Err(reason),
-            None => self.enqueue_firing(&schedule, command),
+            None => self.enqueue_firing(&mut schedule, command).map_err(skip_reason),
         };
         schedule.next_at = command.next_at_ms.map(Timestamp::from_millis);
         match outcome {
-            Ok(task) => {
-                schedule.last_at = Some(Timestamp::from_millis(command.last_ms));
-                schedule.last_task = Some(task);
-                if self.machine.has(Feature::ScheduleRuns) {
-                    schedule.runs.truncate(SCHEDULE_RUNS_MAX - 1);
-                    schedule.runs.insert(0, Run::new(command.last_ms, task));
-                }
-            }
-            Err(SkipReason::None) => {}
+            Ok(_) | Err(SkipReason::None) => {}
             Err(reason) => {
                 let reason = reason.into();
                 schedule.last_skip = Some(Skip { at_ms: command.last_ms, reason });
@@ -109,6 +101,31 @@ impl ApplyContext<'_> {
         self.changes.schedules.insert(name.as_str().into());
         let skipped = outcome.err().unwrap_or(SkipReason::None).into();
         Ok(Fired { task: outcome.ok().map(TaskId::get), skipped })
+    }
+
+    pub(crate) fn run_schedule(&mut self, name: &str) -> Result<Fired, Rejection> {
+        let missing = || Rejection::ScheduleNotFound(ScheduleNotFound { schedule: name.into() });
+        let mut schedule = self.machine.schedules.get(name).ok_or_else(missing)?.clone();
+        self.work.add_bytes(schedule.settings.footprint());
+        if let Some(last) =
+            schedule.last_task.filter(|_| self.reason_to_skip(&schedule, false).is_some())
+        {
+            let state = self.find_task(last)?.state().name().into();
+            let (task, obstacle) = (last.get(), Obstacle::Overlap.into());
+            return Err(Rejection::WrongState(WrongState {
+                task,
+                state,
+                obstacle,
+                ..WrongState::default()
+            }));
+        }
+        let now_ms = self.machine.now().as_millis();
+        let fire =
+            Fire { schedule: name.into(), last_ms: now_ms, run_at_ms: now_ms, ..Fire::default() };
+        let task = self.enqueue_firing(&mut schedule, &fire)?;
+        self.machine.schedules.insert(name, schedule);
+        self.changes.schedules.insert(name.into());
+        Ok(Fired { task: Some(task.get()), ..Fired::default() })
     }
 
     /// Notes how a removed task had ended, if it is one of the latest runs of its schedule.
@@ -146,30 +163,37 @@ impl ApplyContext<'_> {
         (schedule.settings.skips_overlap && is_running).then_some(SkipReason::Overlap)
     }
 
+    /// Enqueues the task of a schedule, and notes it as the last run.
     fn enqueue_firing(
         &mut self,
-        schedule: &Schedule,
+        schedule: &mut Schedule,
         command: &Fire,
-    ) -> Result<TaskId, SkipReason> {
+    ) -> Result<TaskId, Rejection> {
         let settings = &schedule.settings;
         let mut task = settings.task.clone();
         task.run_at_ms = Some(command.run_at_ms);
         let firing = Firing { schedule: command.schedule.clone(), at_ms: command.last_ms };
         task.options.firing = Some(Box::new(firing));
         let (queue, create_queue) = (settings.queue.clone(), settings.create_queue);
-        match self
-            .enqueue(Enqueue { queue, tasks: vec![task], create_queue, if_annotation: None }, false)
-        {
-            Ok(enqueued) => {
-                let (id, _) = enqueued.ids().next().expect("the enqueue contains one task");
-                Ok(id)
-            }
-            Err(Rejection::QueueFull(_)) => Err(SkipReason::QueueFull),
-            Err(Rejection::AlreadyExists(_)) => Err(SkipReason::AlreadyExists),
-            // The API rejects schedules whose task has dependencies, so all other errors mean that
-            // the queue does not exist.
-            Err(_) => Err(SkipReason::QueueNotFound),
+        let enqueue = Enqueue { queue, tasks: vec![task], create_queue, if_annotation: None };
+        let (id, _) =
+            self.enqueue(enqueue, false)?.ids().next().expect("the enqueue contains one task");
+        (schedule.last_at, schedule.last_task) =
+            (Some(Timestamp::from_millis(command.last_ms)), Some(id));
+        if self.machine.has(Feature::ScheduleRuns) {
+            schedule.runs.truncate(SCHEDULE_RUNS_MAX - 1);
+            schedule.runs.insert(0, Run::new(command.last_ms, id));
         }
+        Ok(id)
+    }
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "the task of a schedule has no dependencies")]
+fn skip_reason(rejection: Rejection) -> SkipReason {
+    match rejection {
+        Rejection::QueueFull(_) => SkipReason::QueueFull,
+        Rejection::AlreadyExists(_) => SkipReason::AlreadyExists,
+        _ => SkipReason::QueueNotFound,
     }
 }
 

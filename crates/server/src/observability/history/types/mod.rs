@@ -132,8 +132,8 @@ impl Types {
     pub(crate) fn list(&self, period: Period) -> TypeList {
         let mut list = TypeList::default();
         list.measured_ms = self.measured[position(period)].iter().map(|(_, millis)| millis).sum();
-        for ((queue, task_type), series) in &self.series {
-            let series = &series[position(period)];
+        for ((queue, task_type), all) in &self.series {
+            let series = &all[position(period)];
             let sum = series.sum();
             if sum.is_empty() {
                 continue;
@@ -145,7 +145,8 @@ impl Types {
             it.per_second = sum.attempts() as f64 * 1_000.0 / list.measured_ms.max(1_000) as f64;
             [it.wait, it.run] =
                 [sum.waits, sum.runs].map(|times| times.quantiles().map(Quantiles::new));
-            [it.slower, it.failing] = series.trends();
+            [it.slower, it.failing] =
+                series.trends(&all[position(period).max(position(Period::Day))]);
             list.types.push(it);
         }
         list.types.sort_by_key(|it| {

@@ -99,18 +99,26 @@ impl TypeSeries {
         self.parts.iter().map(|(_, part)| part.attempts()).sum()
     }
 
-    /// Compares the median running time and the share of failures at both ends of the period.
-    pub(super) fn trends(&self) -> [Option<Trend>; 2] {
+    /// Compares the median running time and the share of failures at both ends of the period. A change that
+    /// has lasted for all of it still shows against the beginning of a longer one.
+    pub(super) fn trends(&self, longer: &Self) -> [Option<Trend>; 2] {
+        let ((earlier, latest), (earliest, _)) = (self.ends(), longer.ends());
+        let trend = |figure: fn(&[&Point]) -> Option<u32>, rise_min| {
+            let latest = figure(&latest)?;
+            let has_risen = |earlier: &u32| latest / 2 >= *earlier && latest - earlier >= rise_min;
+            let earlier =
+                [&earlier, &earliest].into_iter().filter_map(|it| figure(it)).find(has_risen);
+            earlier.map(|earlier| Trend::new(earlier, latest))
+        };
+        [trend(median_run, SLOWER_MS_MIN), trend(failed_percent, FAILING_POINTS_MIN)]
+    }
+
+    /// Returns the first and the last points that have attempts.
+    fn ends(&self) -> (Vec<&Point>, Vec<&Point>) {
         let points: Vec<_> = self.points.iter().filter(|it| it.attempts() > 0).collect();
         let latest = enough(points.iter().rev().copied(), (points.len() / 4).min(3));
         let others = &points[..points.len() - latest.len()];
-        let earlier = enough(others.iter().copied(), points.len() / 4);
-        let trend = |figure: fn(&[&Point]) -> Option<u32>, rise_min| {
-            let (earlier, latest) = (figure(&earlier)?, figure(&latest)?);
-            (latest / 2 >= earlier && latest - earlier >= rise_min)
-                .then(|| Trend::new(earlier, latest))
-        };
-        [trend(median_run, SLOWER_MS_MIN), trend(failed_percent, FAILING_POINTS_MIN)]
+        (enough(others.iter().copied(), points.len() / 4), latest)
     }
 }
 

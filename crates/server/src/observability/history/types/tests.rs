@@ -74,6 +74,20 @@ fn the_figures_of_random_times_are_close_to_the_true_ones() {
 }
 
 #[test]
+fn a_type_stays_marked_while_it_is_slow() {
+    let mut node = Node::new();
+    for minute in 0..300 {
+        node.run("a", if (60..240).contains(&minute) { 800 } else { 40 }, 30, 0);
+        node.measure_after(60);
+        let is_marked = node.types.list(Period::Hour).types[0].slower.is_some();
+        assert!(
+            is_marked == (minute < 240) || minute < 65 || (240..245).contains(&minute),
+            "{minute}"
+        );
+    }
+}
+
+#[test]
 fn types_that_have_changed_come_first_and_their_deploy_is_marked() {
     let mut node = Node::new();
     for step in 0..20 {
