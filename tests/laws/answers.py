@@ -188,6 +188,27 @@ class Deliveries(Law):
                 self.require(is_same, f"{request} got {delivered}, but read {lease}")
 
 
+class Groups(Law):
+    """Deleting or cancelling by a group of failures reaches no task that it has ceased to count."""
+
+    steps = 0
+
+    def intervene(self):
+        self.steps += 1
+        if self.steps % 20:
+            return
+        for group in self.subject.must("GET", "failures?limit=3")["failures"]:
+            for action in "delete", "cancel":
+                body = {"action": action, "filter": {"failure": group["failure"]}, "dry_run": True}
+                for name in self.subject.must("POST", "tasks/change", body).get("examples", []):
+                    task = self.subject.send("GET", f"/v1/tasks/{name}").body
+                    is_letter = "moved_from" in task and "finished_at" not in task
+                    is_counted = task.get("state", "dead") in ("dead", "retrying") or is_letter
+                    # A backoff can end at any time.
+                    is_due = task.get("state") == "ready" and task["attempt"] > 0
+                    self.require(is_counted or is_due, f"{body} would reach {task}")
+
+
 def step_name(record):
     """Leaves out the queues in which the record of a dead letter does not count."""
     return re.sub(r"^\$ferry:not-in:\S+ ", "", record.get("name", ""))

@@ -6,7 +6,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from answers import Acks, Deliveries, Independence, Records, Repetitions
+from answers import Acks, Deliveries, Groups, Independence, Records, Repetitions
 from generator import EXEMPT_FIELDS, EXEMPT_ROUTES, is_exempt
 from history import SETTINGS, History
 from permissions import Permissions
@@ -16,7 +16,7 @@ from subject import Subject
 from transfers import Inverse, Reloads
 
 LAWS = [Repetitions, Independence, Acks, Deliveries, Records, Permissions, Promises]
-LAWS += [Inverse, Reloads, Restores, Progress]
+LAWS += [Groups, Inverse, Reloads, Restores, Progress]
 SEEDS = range(*map(int, os.environ.get("FERRY_SEEDS", "0..6").split("..")))
 STEPS = 500
 

@@ -113,7 +113,7 @@ class Values:
             "payload": self.payload,
             "payload_json": lambda: f'"{self.payload()}"',
             "payload_base64": lambda: base64.b64encode(self.payload().encode()).decode(),
-            "/task cancel.task require.task parent": lambda: self.task()["id"],
+            "/task cancel.task require.task parent ancestor": lambda: self.task()["id"],
             "depends_on": lambda: [self.task()["id"]],
             "retry-children.tasks": lambda: [self.task("parent")["id"] for _ in range(3)],
             "/workflow": lambda: self.task("workflow").get("workflow", "w1"),

@@ -12,7 +12,7 @@ use crate::InvalidField;
 use crate::json::{self, OptionalRfc3339, Rfc3339};
 
 /// The body of `POST /v1/logout`.
-#[derive(Clone, Deserialize, JsonSchema)]
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct LogoutRequest {

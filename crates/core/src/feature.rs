@@ -235,6 +235,7 @@ impl Command {
                 Some(Feature::Sums)
             }
             Self::Import(all) if !all.copies.is_empty() => Some(Feature::Archive),
+            Self::RetryFrom(retry) if retry.returns => Some(Feature::Repairs),
             Self::RunSchedule(_) => Some(Feature::ManualRuns),
             Self::LogOut(_) => Some(Feature::Logouts),
             Self::DropArchived(_) => Some(Feature::Archive),

@@ -35,7 +35,7 @@ pub struct ChangeTasksRequest {
     /// such tasks are skipped.
     #[serde(default)]
     pub records: Option<OldRecords>,
-    /// For `retry`: the durable step from which each task runs again.
+    /// For `retry`, and for `move` without `to`: the durable step from which each task runs again.
     #[serde(default)]
     pub from_step: Option<String>,
     /// The number of earlier steps with the name `from_step`. By default, 0.
@@ -172,7 +172,11 @@ impl ChangeTasksRequest {
                 "records",
                 "needs the action `retry` or `move`",
             ),
-            (self.from_step.is_some() && !is_retry, "from_step", "needs the action `retry`"),
+            (
+                self.from_step.is_some() && !is_retry && (!is_move || self.to.is_some()),
+                "from_step",
+                "needs the action `retry`, or `move` without `to`",
+            ),
             (
                 self.from_step.is_some() && discards,
                 "from_step",

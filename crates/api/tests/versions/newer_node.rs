@@ -31,6 +31,7 @@ fn response_reader(name: &str) -> Reader {
         TaskHistory TaskList TransactionResponse WorkerDocument WorkerList WorkflowDocument
         WorkflowList WorkflowResults WorkflowStatus WritesResponse ImportResponse Moved RecordList
         MoveList Declared EnqueuedTask WatchEvent TypeList TypeHistory Permissions KeyList
+        StartedRun
     }
 }
 
@@ -44,6 +45,7 @@ fn request_reader(name: &str) -> Reader {
         MoveRequest RedriveRequest ReleaseRequest ScheduleSettings SettleRequest TaskBatch TransactionRequest
         SetTime TransferLeader WorkerSettings WorkflowRequest WritesRequest ImportRequest Declaration
         StoredBackup SignalRequest ChildrenRequest RetryRequest RetryChildrenRequest KeyRequest
+        LogoutRequest
     }
 }
 

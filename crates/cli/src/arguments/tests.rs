@@ -86,7 +86,7 @@ fn invalid_command_lines_exit_with_code_2() {
         "ferry tasks --state asleep",
         "ferry tasks cancel l7.1",
         "ferry tasks cancel t7 --queue mail",
-        "ferry tasks delete t7",
+        "ferry tasks delete t7 --queue mail",
         "ferry tasks set t7",
         "ferry tasks set t7 --delay 5s --run-at 2026-01-31T12:00:00Z",
         "ferry tasks --older-than 5",

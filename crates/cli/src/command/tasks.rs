@@ -114,6 +114,12 @@ enum Action {
         /// Queue to which the tasks move [default: the one in which each has died]
         #[arg(long, value_name = "QUEUE")]
         to: Option<QueueName>,
+        /// After their return, dead letters run this durable step and all later ones again
+        #[arg(long, value_name = "STEP", conflicts_with = "to")]
+        from: Option<String>,
+        /// Number of earlier steps with that name [default: 0]
+        #[arg(long, value_name = "N", requires = "from")]
+        occurrence: Option<u32>,
         #[command(flatten)]
         records: RecordsOption,
     },
@@ -168,10 +174,11 @@ impl Tasks {
             }
             Some(Action::Delete(tasks)) => tasks.delete(global).await,
             Some(Action::Copy(tasks)) => tasks.run(global, TaskAction::Copy, |_| {}).await,
-            Some(Action::Move { tasks, to, records }) => {
+            Some(Action::Move { tasks, to, from, occurrence, records }) => {
                 tasks
                     .run(global, TaskAction::Move, |it| {
-                        (it.to, it.records) = (to, records.choice())
+                        (it.to, it.records) = (to, records.choice());
+                        (it.from_step, it.occurrence) = (from, occurrence);
                     })
                     .await
             }

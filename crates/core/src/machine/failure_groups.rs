@@ -15,6 +15,13 @@ impl Machine {
         stored.or_else(|| self.failures_of(task).next())
     }
 
+    /// Returns true for the tasks that groups count: dead and retrying ones, and dead letters that are not done with.
+    pub(super) fn is_failing(&self, task: &Task) -> bool {
+        let state = task.state().name();
+        state == StateName::Retrying
+            || self.outcome(task) == StateName::Dead && !state.is_archived()
+    }
+
     /// An error without a row of its own belongs to the sum of its type.
     pub(super) fn group_of(&self, task: &Task) -> Option<FailureId> {
         let mut own = self.failures_of(task).peekable();

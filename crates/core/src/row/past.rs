@@ -122,16 +122,21 @@ pub struct ReportRow {
 
 /// The number of attempts that have sent a report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Reports(u32);
+pub struct Reports {
+    count: u32,
+    /// True if the attempt of the last report has ended.
+    pub is_last_final: bool,
+}
 
 impl Reports {
     pub(crate) fn new(has_report: bool, past: Option<&PastLeases>) -> Self {
-        Self(u32::from(has_report).saturating_add(past.map_or(0, |it| it.earlier_reports)))
+        let count = u32::from(has_report).saturating_add(past.map_or(0, |it| it.earlier_reports));
+        Self { count, is_last_final: past.is_some_and(|it| it.is_report_final) }
     }
 
     /// Returns the slots of those that are kept, oldest first.
     pub fn slots(self) -> impl DoubleEndedIterator<Item = u32> {
-        (self.0.saturating_sub(REPORTS_MAX)..self.0).map(|number| number % REPORTS_MAX)
+        (self.count.saturating_sub(REPORTS_MAX)..self.count).map(|number| number % REPORTS_MAX)
     }
 
     pub fn last_slot(self) -> Option<u32> {

@@ -234,7 +234,7 @@ impl Twins {
                         it.attempt,
                         it.index,
                         it.records,
-                        it.reports,
+                        it.reports.last_slot(),
                         it.options.labels,
                     )
                 })

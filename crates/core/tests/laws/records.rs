@@ -70,9 +70,13 @@ pub(super) fn add_to(entry: &mut Entry, checked: &CheckedMachine, random: &mut f
                 cancel.task = parent.map_or(cancel.task, TaskId::get);
             }
             Command::RetryFrom(retry) => {
-                let Some(dead) = started.iter().find(|row| row.state() == StateName::Dead) else {
-                    continue;
-                };
+                let letter =
+                    started.iter().find(|row| machine.died_in(TaskId::new(row.id)).is_some());
+                let letter = letter.filter(|row| has_quota && row.index % 2 == 0);
+                let dead =
+                    letter.or_else(|| started.iter().find(|row| row.state() == StateName::Dead));
+                let Some(dead) = dead else { continue };
+                retry.returns = letter.is_some();
                 (retry.task, retry.index) = (dead.id, dead.index);
                 retry.children = children(checked, dead.id);
             }

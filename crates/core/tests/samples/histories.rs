@@ -1,4 +1,4 @@
-use ferry_core::command::{LogOut, RunSchedule};
+use ferry_core::command::{LogOut, RetryFrom, RunSchedule};
 use ferry_core::row::{CountersRow, LeaderRow, LogoutsRow};
 use ferry_core::{Command, Entry};
 
@@ -22,6 +22,8 @@ pub(crate) fn check(golden: &mut Golden) {
     ] {
         golden.check((name, Entry { proposals: vec![command.into()], ..tick().1 }));
     }
+    let returning = Command::RetryFrom(RetryFrom { returns: true, ..RetryFrom::default() }.into());
+    golden.check(("command-return-from", Entry { proposals: vec![returning.into()], ..tick().1 }));
     golden.check(("row-logouts", LogoutsRow { ends_ms: vec![940], all_until_ms: 941 }));
     super::sagas::check(golden);
 }

@@ -166,6 +166,7 @@ fn check_lives(golden: &mut crate::Golden) {
         index: 20,
         first: 21,
         children: vec![22],
+        returns: false,
     };
     let start = StartOver {
         task: 23,

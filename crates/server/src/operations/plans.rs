@@ -52,8 +52,9 @@ pub(super) async fn add_retries(
     request: &ApiRequest,
     plan: &mut Plan,
     (step, occurrence): (String, u32),
+    returns: bool,
 ) -> Result<(), ApiError> {
-    let (index, tasks) = records_to_read(services, plan);
+    let (index, tasks) = records_to_read(services, plan, returns);
     let (mut planned, offset) = (std::mem::take(plan), services.replica.time_offset());
     *plan = read_disk(services, request, index, move |disk| {
         let mut bytes = 0;
@@ -70,6 +71,7 @@ pub(super) async fn add_retries(
                 step: step.clone(),
                 occurrence,
                 index: index.get(),
+                returns,
                 ..RetryFrom::default()
             };
             if locate_step(&all, queue.as_str(), &mut retry).is_ok() {
@@ -85,11 +87,12 @@ pub(super) async fn add_retries(
     Ok(())
 }
 
-/// Returns the position, the queue, the last change and the records of each task that is not skipped.
+/// Returns the position, the next queue, the last change and the records of each task that is not skipped.
 /// Ends the plan once it has enough records.
 fn records_to_read(
     services: &Services,
     plan: &mut Plan,
+    returns: bool,
 ) -> (LogIndex, Vec<(usize, QueueName, LogIndex, RecordSpan)>) {
     services.replica.view(|index, machine| {
         let (mut found, mut sum) = (Vec::new(), 0);
@@ -102,7 +105,8 @@ fn records_to_read(
             let id = TaskId::new(task);
             match machine.task(id).zip(machine.record_span(id)) {
                 Some((TaskView { queue, index, .. }, span)) => {
-                    found.push((at, queue, index, span));
+                    let origin = machine.died_in(id).filter(|_| returns);
+                    found.push((at, origin.map_or(queue, QueueName::from_stored), index, span));
                     sum += u64::from(machine.record_bytes(id));
                 }
                 None => plan.tasks[at].set_skip(TaskSkipReason::WrongState),

@@ -28,7 +28,7 @@ const EXAMPLES_MAX: usize = 10;
 /// A change of all tasks that match a filter.
 pub(crate) struct BulkChange {
     pub(crate) change: ChangeTasks,
-    /// The name and the occurrence of the durable step from which a retry runs the tasks.
+    /// The name and the occurrence of the durable step from which the tasks run after a retry or a move back.
     pub(crate) from_step: Option<(String, u32)>,
     /// Number of steps after which the request ends, with the position of the next.
     pub(crate) steps_max: usize,
@@ -138,7 +138,8 @@ impl BulkChange {
         let (tasks, copies) = found.into_iter().unzip();
         let mut plan = Plan { tasks, next: next.map(TaskId::get) };
         if let Some(wanted) = &self.from_step {
-            plans::add_retries(services, request, &mut plan, wanted.clone()).await?;
+            let returns = step.action() == TaskAction::Move;
+            plans::add_retries(services, request, &mut plan, wanted.clone(), returns).await?;
         }
         Ok((index, plan, copies))
     }

@@ -66,7 +66,11 @@ pub(crate) async fn task_documents(
             let has_result = view.state == StateName::Succeeded;
             let result = if has_result { reader.result(id)? } else { None };
             let report = reader.report(id, view.reports.last_slot())?;
-            let report = report.map(|row| translate::report_document(row, offset));
+            let mut report = report.map(|row| translate::report_document(row, offset));
+            // A job with durable steps continues the log that it finds, so that must be of its own attempt.
+            if view.reports.is_last_final && view.state == StateName::Leased && view.records > 0 {
+                report.iter_mut().for_each(|it| it.log.clear());
+            }
             bytes += payload.as_ref().map_or(0, Bytes::len) + result.as_ref().map_or(0, Bytes::len);
             bytes += report.as_ref().map_or(0, log_bytes);
             if bytes > limits::BODY_BYTES_MAX && !documents.is_empty() {

@@ -211,7 +211,7 @@ async fn a_paused_key_waits_in_order_through_a_failover_a_move_of_its_type_and_a
 }
 
 #[tokio::test]
-async fn the_id_of_a_failure_leads_to_its_dead_letters_and_deletes_no_success() {
+async fn the_id_of_a_failure_leads_to_its_dead_letters_and_deletes_no_repaired_task() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client(1);
     client.put_queue("parked", json!({})).await;
@@ -229,12 +229,39 @@ async fn the_id_of_a_failure_leads_to_its_dead_letters_and_deletes_no_success() 
         assert!(output.stderr.contains("ferry tasks move --queue parked"), "{}", output.stderr);
     }
     run(&client, &format!("tasks move --queue parked --failure {failure} --max 1"));
+    let preview = run(&client, &format!("tasks delete --failure {failure} --dry-run"));
+    assert_eq!(preview, "would delete 2 tasks: t2, t3\n");
     settle_all(&client, "mail", &json!({"action": "ack"})).await;
+    client.get("/v1/queues/mail/keys?state=succeeded").await.expect(400);
     assert_eq!(run(&client, "tasks delete t2"), "deleted t2\n");
     let delete = format!("tasks delete --failure {failure}");
     assert_eq!(run(&client, &delete), "deleted 1 task\n");
     assert_eq!(client.task("t1").await["state"], "succeeded");
     assert_eq!(run(&client, &format!("{delete} --state succeeded")), "deleted 1 task\n");
+}
+
+#[tokio::test]
+async fn dead_letters_return_to_a_step_and_each_attempt_finds_only_its_own_log() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(1);
+    client.put_queue("parked", json!({})).await;
+    client.put_queue("jobs", json!({"dead_letter_queue": "parked"})).await;
+    for steps in ["book pay ship", "book"] {
+        client.enqueue("jobs", json!({"payload": 1})).await;
+        let lease = take(&client, "jobs").await;
+        for name in steps.split(' ') {
+            append(&client, &lease, json!({"name": name})).await;
+        }
+        let report = json!({"report": {"log": ["old"], "progress": 5}});
+        client.settle(&lease, "extend", report).await.expect(200);
+        kill(&client, &lease).await;
+    }
+    let moved = run(&client, "tasks move --queue parked --from pay");
+    assert!(moved.starts_with("moved 1 task\nskipped 1 task without a record"), "{moved}");
+    assert_eq!(seen(&client, &take(&client, "jobs").await, "name").await, json!(["book"]));
+    let report = client.task("t1").await["report"].clone();
+    assert_eq!([&report["progress"], &report["log"]], [&json!(5), &Value::Null]);
+    assert!(run(&client, "tasks logs t1").ends_with("  old\n"));
 }
 
 #[tokio::test]

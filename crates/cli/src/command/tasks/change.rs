@@ -147,9 +147,10 @@ impl Many {
         let client = global.bulk_client().await?;
         // These read each task from the disk, so one request may not have enough time.
         let is_slow = action == TaskAction::Copy || request.from_step.is_some();
-        if action == TaskAction::Retry {
+        if action == TaskAction::Retry || action == TaskAction::Move && request.to.is_none() {
             // Afterwards, the retried tasks would be ready too.
-            point_to_dead_letters(&client, request.filter.clone()).await;
+            point_to_dead_letters(&client, request.filter.clone(), request.from_step.as_deref())
+                .await;
         }
         let mut total = 0;
         if !dry_run && io::stderr().is_terminal() {

@@ -12,6 +12,7 @@ import threading
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial
+from typing import Any
 
 from ferry_queue.aio import declare
 from ferry_queue.aio.client import Client
@@ -55,6 +56,7 @@ class Service:
         self._settings = settings
         self._queues = list(dict.fromkeys(settings.queues or app._served_queues()))
         self._client = Client(app._producer.cluster)
+        self._named_pauses: set[str] = set()
         # A worker that ends soon cannot wait for a rollback.
         sessions = 0 if settings.drain or settings.reload else ROLLBACK_SESSIONS
         body = app._declaration(
@@ -252,12 +254,20 @@ class Service:
         states = ["ready", "leased"] + ["retrying"] * (time.monotonic() < ended_at + APART_TIME)
         for queue in self._queues:
             try:
-                counts = (await self._client.read("queues", queue)).document["counts"]
+                document = (await self._client.read("queues", queue)).document
             except RequestRejected as error:
                 # The queue does not exist, or the API key may not read it.
                 if error.status not in (400, 403, 404):
                     raise
                 continue
-            if any(counts[state] for state in states):
+            if any(document["counts"][state] for state in states):
+                self._name_pauses(queue, document)
                 return False
         return True
+
+    def _name_pauses(self, queue: str, document: dict[str, Any]) -> None:
+        keys = document.get("paused_keys", [])[:1]
+        for pause in [queue] * document["paused"] + [f"the key {it} in {queue}" for it in keys]:
+            if pause not in self._named_pauses:
+                self._named_pauses.add(pause)
+                log.warning("%s is paused, so --drain waits for its jobs", pause)

@@ -198,6 +198,9 @@ pub struct RetryFrom {
     /// The children in void records, which are cancelled.
     #[prost(uint64, repeated, tag = "6")]
     pub children: Vec<u64>,
+    /// True for a dead letter that also returns to the queue in which it has died. Only plans have this.
+    #[prost(bool, tag = "7")]
+    pub returns: bool,
 }
 
 /// Releases a task with a new payload. The leader reads the records to set `read` and `signals`, and

@@ -241,14 +241,14 @@ impl Machine {
         if let Some(queue) = command.to.clone().filter(|queue| !self.has_queue(queue)) {
             return Err(Rejection::QueueNotFound(QueueNotFound { queue }));
         }
-        // A task keeps its last error when a later attempt succeeds.
-        let spares_successes = command.filter.failure.is_some()
+        // A task keeps its last error after a repair, but its group then no longer counts it.
+        let spares_repaired = command.filter.failure.is_some()
             && command.filter.state.is_none()
             && self.has(Feature::Repairs);
         let is_changeable = |id, task: &Task| match command.action() {
             _ if skips_all => true,
-            TaskAction::Delete
-                if spares_successes && task.state().name() == StateName::Succeeded =>
+            TaskAction::Cancel | TaskAction::Delete
+                if spares_repaired && !self.is_failing(task) =>
             {
                 false
             }

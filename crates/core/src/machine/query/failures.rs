@@ -94,8 +94,7 @@ impl Machine {
         let Found { ids, next, .. } = self.search(&search, |_, _| true).unwrap_or_default();
         for (id, task) in ids.iter().filter_map(|id| Some((*id, self.tasks.get(*id)?))) {
             let is_retrying = task.state().name() == StateName::Retrying;
-            let has_failed = is_retrying || self.outcome(task) == StateName::Dead;
-            if let Some(group) = self.group_of(task).filter(|_| has_failed) {
+            if let Some(group) = self.group_of(task).filter(|_| self.is_failing(task)) {
                 let new = || Tally { dead: 0, retrying: 0, sum: self.sum_with(id, task) };
                 let tally = counts.groups.entry(group).or_insert_with(new);
                 *if is_retrying { &mut tally.retrying } else { &mut tally.dead } += 1;

@@ -52,6 +52,13 @@ pub(in crate::routes) async fn keys(
 ) -> Result<Response, Exit> {
     let (now, offset) = (services.replica.now(), services.replica.time_offset());
     let mut filter = TaskSearch::parse(&request.query, now, offset)?.filter;
+    if filter.state().is_archived() {
+        return Err(ApiError::invalid(
+            "state",
+            "must be that of unfinished or dead tasks, because only they are counted by key",
+        )
+        .into());
+    }
     filter.queue = Some(queue.as_str().into());
     let (mut counts, limit) = (KeyCounts::new(filter.clone()), Page::parse(&request)?.limit);
     let freshness = prepare_read(&services, &request).await?;

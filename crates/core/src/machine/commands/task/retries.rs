@@ -37,11 +37,23 @@ impl ApplyContext<'_> {
     pub(crate) fn retry_from(&mut self, command: &RetryFrom) -> Result<TaskChanged, Rejection> {
         let id = TaskId::new(command.task);
         let task = self.find_task(id)?;
-        self.require_retryable(id, OldRecords::Keep)?;
+        let may_return = matches!(
+            task.state().name(),
+            StateName::Ready | StateName::Retrying | StateName::Scheduled | StateName::Dead
+        );
+        let origin =
+            self.machine.destination(id, task, None).filter(|_| command.returns && may_return);
+        match origin {
+            None if command.returns => {
+                return Err(Rejection::WrongState(blocked_by(id, task, Obstacle::None)));
+            }
+            None => self.require_retryable(id, OldRecords::Keep)?,
+            Some(_) => {}
+        }
         // Steps that a handler may have undone run with new keys, but not before it has ended.
         let is_fresh = self.machine.has(Feature::Compensation) && self.machine.is_handled(task);
         let obstacle = self.machine.obstacle(id, OldRecords::Discard, true);
-        if obstacle != Obstacle::None && task.died_in().is_none() {
+        if obstacle != Obstacle::None && (task.died_in().is_none() || command.returns) {
             return Err(Rejection::WrongState(blocked_by(id, task, obstacle)));
         }
         if task.index.get() != command.index {
@@ -55,7 +67,7 @@ impl ApplyContext<'_> {
             ..Record::default()
         }];
         require_room_for(id, task, &records)?;
-        self.require_room_to_return(task.queue, 1, Size::of(task))?;
+        self.require_room_to_return(origin.unwrap_or(task.queue), 1, Size::of(task))?;
         for child in command.children.iter().copied().map(TaskId::new) {
             self.work.add(ITEM_STEPS);
             if child > id && self.machine.known_task(child).is_some_and(Task::takes_records) {
@@ -72,7 +84,12 @@ impl ApplyContext<'_> {
         }
         // The failure tasks of the children must not take the room that was checked.
         self.ignores_bounds = true;
-        let retried = self.run_again(id, false);
+        let retried = match origin {
+            Some(queue) => self
+                .move_task(id, queue, None)
+                .map(|()| self.task_changed(queue, self.task_row(id))),
+            None => self.run_again(id, false),
+        };
         self.ignores_bounds = false;
         retried
     }
