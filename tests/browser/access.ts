@@ -67,7 +67,7 @@ const workflow = await api("POST", "/v1/workflows", { tasks: [{ ref: "hidden", q
 await api("POST", "/v1/queues/hidden/tasks", { ...task, key: "hidden too" });
 await api("PUT", "/v1/workers/hidden", { queues: ["hidden"], slots: 2, session_ms: 600_000 });
 const [dead] = (await api("POST", "/v1/queues/hidden/dequeue", { max: 2, worker: "hidden", lease_ms: 3_600_000 })).tasks;
-await api("POST", `/v1/leases/${dead.lease.id}/nack`, { dead: true, error: "hidden", records: [{ name: "hidden" }] });
+await api("POST", `/v1/leases/${dead.lease.id}/nack`, { dead: true, error: "hidden" });
 await api("PUT", "/v1/schedules/hidden", { cron: "0 0 1 1 *", queue: "hidden", task });
 await api("PUT", "/v1/limits/hidden", { match: { type: "hidden" }, max_concurrency: 9 });
 const lists = ["", "queues", "types", "tasks", "failures", "workers", "schedules", "workflows", "limits", "cluster", "start"];

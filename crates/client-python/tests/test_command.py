@@ -84,6 +84,15 @@ def test_mistakes_end_it_with_one_message(name, shop, tmp_path, arguments, messa
     assert "Traceback" not in ended.stderr
 
 
+def test_a_drain_names_the_pause_that_it_waits_for(shop, tmp_path):
+    shop.add.options(key="acme").enqueue(1, 1)
+    shop.app.jobs(key="acme").pause()
+    with worker(tmp_path, "--drain") as process:
+        process.wait_for("the key acme in")
+        shop.app.jobs(key="acme").resume()
+        assert process.wait(30) == 0
+
+
 @pytest.mark.parametrize("mode", MODES)
 def test_it_logs_one_line_for_each_task(cluster, shop, tmp_path, mode):
     jobs = [shop.add.enqueue(number, 1) for number in range(30)]

@@ -57,7 +57,7 @@ export interface Api {
         dry_run?: boolean | null;
         /** @description The tasks to change. At least one field must be set. */
         filter: Api["TaskFilter"];
-        /** @description For `retry`: the durable step from which each task runs again. */
+        /** @description For `retry`, and for `move` without `to`: the durable step from which each task runs again. */
         from_step?: string | null;
         /**
          * Format: int64
@@ -860,7 +860,7 @@ export interface Api {
         rate?: Api["Rate"] | null;
         /**
          * Format: int64
-         * @description The time for which succeeded, cancelled and expired tasks are kept, in milliseconds. If the cluster has more than 1,000,000, the queue with the most loses its oldest earlier. With 0, tasks are deleted at once: a repeated ack or a request for the result returns 404. Default: `3600000`.
+         * @description The time for which succeeded, cancelled and expired tasks are kept, in milliseconds. Only a full disk ends it earlier. With 0, tasks are deleted at once: a repeated ack or a request for the result returns 404. Default: `3600000`.
          */
         result_retention_ms?: number | null;
         /** @description The backoff of tasks after a failed attempt. */
@@ -1576,7 +1576,7 @@ export interface Api {
         undo?: boolean;
         /**
          * Format: int64
-         * @description The number of those that have not ended; left out if it is 0.
+         * @description The number of those that have not ended; left out if it is 0. The children of a request with `summed` end together.
          */
         unfinished_children?: number;
         /** @description The key that prevents the task from being enqueued twice. */

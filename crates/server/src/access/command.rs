@@ -240,7 +240,9 @@ impl CommandCheck<'_> {
             self.grants.check_filter(Permission::Produce, &change.filter)?;
         }
         for planned in change.plan.iter_mut().flat_map(|plan| &mut plan.tasks) {
-            if planned.retry.take_if(|retry| self.retry_from(retry.task).is_err()).is_some() {
+            if planned.retry.take_if(|retry| self.retry_from(retry.task).is_err()).is_some()
+                || planned.copy.take_if(|copy| self.enqueue(copy).is_err()).is_some()
+            {
                 planned.set_skip(TaskSkipReason::Forbidden);
             }
         }

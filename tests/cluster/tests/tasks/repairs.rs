@@ -262,6 +262,9 @@ async fn dead_letters_return_to_a_step_and_each_attempt_finds_only_its_own_log()
     let report = client.task("t1").await["report"].clone();
     assert_eq!([&report["progress"], &report["log"]], [&json!(5), &Value::Null]);
     assert!(run(&client, "tasks logs t1").ends_with("  old\n"));
+    run(&client, "tasks cancel t2");
+    assert_eq!(run(&client, "tasks copy --state cancelled --max 9"), "copied 1 task\n");
+    assert_eq!(client.task("t3").await["queue"], "jobs");
 }
 
 #[tokio::test]

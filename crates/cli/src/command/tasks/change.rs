@@ -147,7 +147,14 @@ impl Many {
         let client = global.bulk_client().await?;
         // These read each task from the disk, so one request may not have enough time.
         let is_slow = action == TaskAction::Copy || request.from_step.is_some();
-        if action == TaskAction::Retry || action == TaskAction::Move && request.to.is_none() {
+        let misses_letters = match action {
+            TaskAction::Retry => true,
+            TaskAction::Move | TaskAction::Delete | TaskAction::Cancel => {
+                request.to.is_none() && request.filter.queue.is_some()
+            }
+            TaskAction::RunNow | TaskAction::Set | TaskAction::Copy => false,
+        };
+        if misses_letters {
             // Afterwards, the retried tasks would be ready too.
             point_to_dead_letters(&client, request.filter.clone(), request.from_step.as_deref())
                 .await;

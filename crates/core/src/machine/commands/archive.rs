@@ -95,6 +95,19 @@ impl ApplyContext<'_> {
         reply
     }
 
+    /// Keeps a longer retention from bringing back the tasks that readers have already missed.
+    pub(super) fn end_outlived_segments(&mut self, queue: u32) {
+        let (machine, work) = (&*self.machine, &mut self.work);
+        let all = machine.segments.of_queue(queue, 0..=u64::MAX).inspect(|_| work.add(1));
+        let outlived = all.filter(|it| !it.has_ended && !machine.is_kept(it, machine.now()));
+        for number in outlived.map(|it| it.number).collect::<Vec<_>>() {
+            let segment = self.machine.segments.get_mut(number).expect("it was just found");
+            (segment.has_ended, segment.deletion_index) = (true, self.index.get());
+            self.changes.archive.segments.insert(number);
+            self.work.add(ITEM_STEPS);
+        }
+    }
+
     fn delete_archived(&mut self, row: ArchivedRow) {
         let id = TaskId::new(row.task.id);
         self.tell_readers(id, false);

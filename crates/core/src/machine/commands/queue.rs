@@ -60,6 +60,9 @@ impl ApplyContext<'_> {
                 return Err(Rejection::Deferred(Deferred::default()));
             }
         }
+        if settings.result_retention_ms > self.settings(number).result_retention_ms {
+            self.end_outlived_segments(number);
+        }
         self.change_settings(number, settings);
         if command.retroactive_ttl {
             self.begin_retiming(number, Retiming { ttl_ms, up_to_ms, ..Retiming::default() });

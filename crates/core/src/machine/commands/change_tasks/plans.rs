@@ -6,7 +6,6 @@ use ferry_types::limits::{COPY_LABEL, IN_DOUBT_LABEL, LABELS_MAX};
 use prost::Message;
 
 use super::{Progress, Targets};
-use crate::Rejection;
 use crate::command::{
     ChangeTasks, Enqueue, NewTask, Plan, PlannedTask, TaskOptions, TaskSkipReason,
 };
@@ -15,6 +14,7 @@ use crate::machine::apply::{ApplyContext, ITEM_STEPS};
 use crate::machine::search::Found;
 use crate::rejection::Deferred;
 use crate::reply::Swept;
+use crate::{Rejection, StateName};
 
 impl Machine {
     /// Returns the tasks of the next step. Examines a bounded number.
@@ -79,7 +79,9 @@ impl Machine {
             requirements: task.requirements().map(|shared| (**shared).clone()),
             ..NewTask::default()
         };
-        let queue = self.queues.name(task.queue)?.into();
+        // Unless it has succeeded here, a dead letter is work for the queue in which it has died.
+        let origin = task.died_in().filter(|_| task.state().name() != StateName::Succeeded);
+        let queue = origin.or(self.queues.name(task.queue))?.into();
         let enqueue = Enqueue { queue, tasks: vec![copy], ..Enqueue::default() };
         let bytes = enqueue.encoded_len() as u64 + u64::from(task.payload_bytes);
         Some((enqueue, bytes))
