@@ -127,7 +127,9 @@ class Values:
             "lease": self.lease,
             "failure": self.failure,
             "run_at expires_at taken_at at": lambda: time(self.random.choice([-0.5, 1.5])),
-            "since filter.until tasks?until keys?until": lambda: time(self.random.choice([-2.25, 0.25])),
+            "since filter.until tasks?until keys?until": lambda: time(
+                self.random.choice([-2.25, 0.25])
+            ),
             "secret_sha256": lambda: [hashlib.sha256(self.serial("s").encode()).hexdigest()],
         }
         self.draws = {name: draw for names, draw in draws.items() for name in names.split()}

@@ -210,7 +210,6 @@ fn rows(changes: &[Change]) -> Vec<String> {
             | Change::DeleteError(_)
             | Change::PutHistory(..)
             | Change::DeleteHistory(..)
-            | Change::PutLogouts(_)
             | Change::PutLeaders(_) => {}
             Change::PutLimit(row) => named.push(format!("limit {}", row.limit)),
             Change::DeleteLimit(name) => named.push(format!("-limit {name}")),
@@ -252,7 +251,7 @@ fn rows(changes: &[Change]) -> Vec<String> {
             Change::PutReport(row) => add("report t", row.task, String::new()),
             Change::DeleteReport(id, _) => add("-report t", id.get(), String::new()),
             Change::PutArchived(_) | Change::DeleteArchived(_) => panic!("there is no archive"),
-            Change::PutSegment(_) | Change::DeleteSegment(_) => panic!("there is no archive"),
+            Change::PutSegment(_) | Change::DeleteSegment(_) | Change::PutLogouts(_) => panic!(),
             Change::PutIdempotency(row) => add("cached reply ", row.id, String::new()),
             Change::DeleteIdempotency(id) => add("-cached reply ", *id, String::new()),
             Change::PutEnded(row) => {

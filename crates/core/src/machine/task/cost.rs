@@ -5,7 +5,7 @@ use super::{Task, TaskState};
 use crate::command::NewTask;
 
 /// A task that may still run, with all that its attempts, its steps and its death can add.
-const TASK_BYTES: u64 = 780;
+const TASK_BYTES: u64 = 830;
 /// A finished task that has neither failed nor taken a step, with the history that its archived row needs.
 const FINISHED_BYTES: u64 = 280;
 /// A failure task, without the options that it inherits.
