@@ -13,7 +13,6 @@ from conftest import APPS, Queue
 # Few tasks fill these nodes. FERRY_MEMORY_MIB=512 runs this at full size.
 SIZE = int(os.environ.get("FERRY_MEMORY_MIB", "0")) << 20
 SETTINGS = {"memory_max_bytes": str(SIZE or 256 << 20)}
-SETTINGS |= {} if SIZE else {"memory_reserved_percent": "1000"}
 SCRIPT = f'for _ in $(seq "$(cat)"); do echo 0 | {binary()} enqueue "$FERRY_QUEUE" - || exit; done'
 
 
@@ -42,20 +41,29 @@ def drain(queue):
 
 
 @pytest.fixture
-def queue(language, tmp_path):
-    with Cluster(3 if SIZE else 1, **SETTINGS) as cluster:
+def percent():
+    return 1000
+
+
+@pytest.fixture
+def queue(language, percent, tmp_path):
+    smaller = {} if SIZE else {"memory_reserved_percent": str(percent)}
+    with Cluster(3 if SIZE else 1, **SETTINGS, **smaller) as cluster:
         queue = Queue(cluster, language, tmp_path)
         queue.programs = APPS | {"command": [binary()]}
         yield queue
         queue.close()
 
 
+# The room that an attempt is promised does not shrink with the quota. In a tenth of the smallest
+# one, it and the rows that are never evicted would take all the headroom of the first generation.
+@pytest.mark.parametrize("percent", [400])
 @pytest.mark.parametrize("fan", [1] if SIZE else [10])
 def test_jobs_enqueue_successors(queue, fan):
     """With a fan, the successors of the first jobs fill the headroom."""
     job = {"type": "obey", "payload": order(3, fan), "max_attempts": 1, "on_failure": bool(SIZE)}
     if not SIZE:
-        queue.request("POST", f"/v1/queues/{queue.name}/tasks", {"tasks": [job] * 40})
+        queue.request("POST", f"/v1/queues/{queue.name}/tasks", {"tasks": [job] * 100})
     accepted = fill(queue, queue.name if SIZE else "other", job)
     queue.start_worker(64 if SIZE else 8)
     drain(queue)
@@ -64,7 +72,7 @@ def test_jobs_enqueue_successors(queue, fan):
     if not SIZE:
         added = re.search(f'(?m)^ferry_queue_enqueued_total{{queue="{queue.name}"}} (.+)', metrics)
         # Only the few successors that fitted as those of a producer can be added twice.
-        assert float(added[1]) < 1.5 * 40 * (1 + 2 * fan)
+        assert float(added[1]) < 1.5 * 100 * (1 + 2 * fan)
     print(f"{accepted:,} jobs")
 
 

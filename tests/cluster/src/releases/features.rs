@@ -15,14 +15,15 @@ const EXAMPLES: &str = "ApiKeys TaskChanges Import FailureDetails WorkflowOption
     UniqueEnds KeyRates LossRules LateChanges MoveOptions Records FreedUniqueKeys Spilling \
     MoveRules Revivals RetriesFromSteps StartOver BackoffResets CancelHandlers RecordDetails \
     Processes TaskTypes StoredRequests NackOptions LeasesAhead Output BackupKeys Quota Orphans \
-    Compensation HeldKeys Outages Precedence PausedKeys Repairs Archive AttemptReports Sums";
+    Compensation HeldKeys Outages Precedence PausedKeys Repairs Archive AttemptReports Sums \
+    ManualRuns";
 
 /// Every cluster uses these features, or they leave nothing that a client can read.
 const INVISIBLE: &str = "LostLeases ErrorHistory TextBytes Search UnregisteredDrain BoundedWork \
     TableShares WorkerOwners NumberedKeys FirstStart DeadLetters WorkerReplies SplitRequests \
     PastLeases RealAges CrowdedLocks Retiming LeaseQueues NumberedNodeKeys FreeFailureTasks \
     DeletedBuckets DurableReturns KeptUniqueKeys Histories JobKeys RetiredChildren Reservations \
-    FreshPayloads Retentions Prefetch FailureSums";
+    FreshPayloads Retentions Prefetch FailureSums Logouts";
 
 /// Creates each example in a queue with its name. Panics if a [`ferry_core::Feature`] has none.
 pub async fn use_all(client: &Client) {
@@ -171,9 +172,12 @@ impl Example<'_> {
                 self.attempt("release", json!({"wake": {"retry": true}, "delay_ms": HOUR_MS}))
                     .await;
             }
-            "Outages" => {
+            "Outages" | "ManualRuns" => {
                 let schedule = json!({"queue": name, "cron": "0 0 29 2 *", "task": {"payload": 1}});
                 self.put("schedules/*", schedule).await;
+                if name == "ManualRuns" {
+                    self.post("schedules/*/run-now", json!({})).await;
+                }
             }
             "PausedKeys" => {
                 client.enqueue(name, json!({"payload": 1, "key": "k"})).await;
