@@ -42,8 +42,11 @@ impl Failures {
 }
 
 /// Says where the dead letters of a row are. The row counts them as dead, but they are ready in another queue.
-pub(super) async fn point_to_dead_letters(client: &Client, filter: TaskFilter, step: Option<&str>) {
-    let (Some(failure), queue) = (filter.failure, filter.queue.clone()) else { return };
+pub(super) async fn point_to_dead_letters(client: &Client, filter: TaskFilter) {
+    if filter.failure.is_none() {
+        return;
+    }
+    let queue = filter.queue.clone();
     let ready = TaskFilter { queue: None, state: Some(TaskState::Ready), ..filter };
     let Ok(found) = client.tasks(&TasksQuery { limit: Some(1), ..ready.into() }).await else {
         return;
@@ -53,9 +56,8 @@ pub(super) async fn point_to_dead_letters(client: &Client, filter: TaskFilter, s
         .first()
         .filter(|it| it.moved_from.is_some() && Some(&it.queue) != queue.as_ref());
     if let Some(queue) = letter.map(|it| &it.queue) {
-        let from = step.map(|step| format!(" --from {step:?}")).unwrap_or_default();
         eprintln!(
-            "tasks with this error are dead letters in {queue}; return them with `ferry tasks move --queue {queue} --failure {failure}{from}`"
+            "tasks with this error are dead letters in {queue}; to return them, use your other filters with `ferry tasks move --queue {queue}`"
         );
     }
 }

@@ -32,7 +32,7 @@ impl Keys {
             (global.client()?, TaskFilter { key, task_type, failure, ..TaskFilter::default() });
         let list = fetch(client.keys(&queue, filter.clone(), limit)).await?;
         global.output().show_all(&list.items("keys")?, "no task with a key matches", table)?;
-        point_to_dead_letters(&client, TaskFilter { queue: Some(queue), ..filter }, None).await;
+        point_to_dead_letters(&client, TaskFilter { queue: Some(queue), ..filter }).await;
         if list.partly_counted {
             eprintln!("there are too many tasks or keys to count all; name a key, or use --type");
         }

@@ -156,8 +156,7 @@ impl Many {
         };
         if misses_letters {
             // Afterwards, the retried tasks would be ready too.
-            point_to_dead_letters(&client, request.filter.clone(), request.from_step.as_deref())
-                .await;
+            point_to_dead_letters(&client, request.filter.clone()).await;
         }
         let mut total = 0;
         if !dry_run && io::stderr().is_terminal() {
