@@ -1,6 +1,6 @@
 """Fills a cluster with a million tasks in 1,000 queues, and prints how long its pages take.
 
-python bench.py URL
+python bench.py URL FINISHED_TASKS
 """
 
 import http.client
@@ -9,8 +9,11 @@ import statistics
 import string
 import sys
 import time
+from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import quote, urlsplit
+
+import archive
 
 QUEUES = 1_000
 ROUNDS = 21
@@ -90,6 +93,8 @@ def fill() -> dict[str, str]:
         "/workflows",
         "/limits",
         "/cluster",
+        "/types",
+        "/queues/queue-0/keys",
     ]
     pages = {path: path for path in [*paths, "/search/terms.txt"]}
     pages["a dead task"] = f"/tasks/{failure['last_task']}"
@@ -106,6 +111,22 @@ def fill() -> dict[str, str]:
     return pages
 
 
+def fill_archive(count: int) -> dict[str, str]:
+    """Runs tasks in a queue that keeps them, and returns the pages that read them."""
+    api("PUT", "/queues/mail", {"result_retention_ms": 720 * HOUR_MS})
+    owner = archive.Node("")
+    times: list[float] = []
+    owner.connection = node
+    archive.fill(owner, range(count), times)
+    node.close()
+    middle = f"{datetime.fromtimestamp(times[len(times) // 2], UTC):%FT%T}Z"
+    pages = {"an archived task": f"/tasks/t{count // 2}"}
+    pages |= {path: path for path in ["/queues/mail", "/types/mail?type=mail.rare"]}
+    for terms in ["state:succeeded", "label:to=77", "type:mail.rare", "type:mail.kind3"]:
+        pages[terms] = f"/tasks?text={quote(terms)}"
+    return pages | {f"{it}:TIME": f"/tasks?{it}={middle}" for it in ["since", "until"]}
+
+
 def milliseconds(path: str) -> float:
     start = time.perf_counter()
     send("GET", path)
@@ -113,7 +134,9 @@ def milliseconds(path: str) -> float:
 
 
 def main() -> None:
-    pages = fill()
+    finished = int(sys.argv[2])
+    archived = fill_archive(finished) if finished else {}
+    pages = fill() | archived
     print(f"{'page':36} median ms  slowest ms")
     for name, path in pages.items():
         times = [milliseconds(path) for _ in range(ROUNDS)]

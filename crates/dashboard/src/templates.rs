@@ -91,6 +91,7 @@ impl Templates {
         environment.add_filter("may", permissions::may);
         environment.add_filter("quote", format::quote);
         environment.add_filter("relative", format::relative);
+        environment.add_filter("sentence", format::sentence);
         environment.add_filter("since", format::since);
         environment.add_filter("term", terms::term);
         environment.add_filter("until", format::until);

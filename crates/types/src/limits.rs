@@ -145,7 +145,7 @@ pub const FINISHED_TASKS_MAX: u64 = 1_000_000;
 /// Finished tasks with a longer retention move to the archive at once.
 pub const MEMORY_RETENTION: Duration = Duration::from_secs(3_600);
 /// Maximum number of archived tasks that are removed together.
-pub const SEGMENT_TASKS_MAX: u64 = 32_768;
+pub const SEGMENT_TASKS_MAX: u64 = 262_144;
 /// Maximum number of archived tasks that one request can name.
 pub const LOOKED_UP_TASKS_MAX: usize = 40_000;
 /// Number of attempts of a task whose reports are kept.

@@ -12,7 +12,7 @@ use super::queue::Queue;
 use super::tables::{NO_SEGMENT, Term};
 use crate::command::{Import, QueueSettings, TaskFilter};
 use crate::rejection::StateCounts;
-use crate::row::{ArchivedRow, SegmentRow};
+use crate::row::{ArchivedRow, SegmentRow, TimeOffset};
 use crate::{Command, Direction, Feature};
 
 /// The parts of the index that can have the tasks of a filter.
@@ -23,14 +23,27 @@ pub struct ArchiveSearch {
     /// direction of the search.
     pub segments: Vec<(u64, RangeInclusive<u64>)>,
     pub direction: Direction,
+    /// The times at which the tasks have ended, as [`Machine::aged`] returns them with this offset.
+    ends: Option<(RangeInclusive<u64>, TimeOffset)>,
 }
 
 impl ArchiveSearch {
+    fn new(term: Term<'_>, segment: u64, direction: Direction) -> Self {
+        Self { term: term.number(), segments: vec![(segment, 0..=u64::MAX)], direction, ends: None }
+    }
+
+    /// Returns false if a task that has ended at this time does not match.
+    pub fn admits(&self, end: Timestamp) -> bool {
+        let is_within = |(ends, offset): &(RangeInclusive<u64>, TimeOffset)| {
+            ends.contains(&offset.replicated(offset.real(end)).as_millis())
+        };
+        self.ends.as_ref().is_none_or(is_within)
+    }
+
     /// Finds the tasks of a segment.
     pub fn of_segment(segment: &SegmentRow) -> Self {
         // It can get more tasks until it has ended.
-        let segments = vec![(segment.number, 0..=u64::MAX)];
-        Self { term: Term::All.number(), segments, direction: Direction::Ascending }
+        Self::new(Term::All, segment.number, Direction::Ascending)
     }
 
     /// Continues an ascending search after a task.
@@ -141,10 +154,8 @@ impl Machine {
             let in_queue = queue.and_then(|queue| self.tasks.copies.last(queue, it.original));
             [in_queue, self.tasks.copies.last_anywhere(it.original)]
         });
-        let searches = tasks().filter(|_| !self.segments.is_empty()).map(|it| ArchiveSearch {
-            term: Term::CopyOf(it.original).number(),
-            segments: vec![(NO_SEGMENT, 0..=u64::MAX)],
-            direction: Direction::Descending,
+        let searches = tasks().filter(|_| !self.segments.is_empty()).map(|it| {
+            ArchiveSearch::new(Term::CopyOf(it.original), NO_SEGMENT, Direction::Descending)
         });
         (in_memory.flatten().map(TaskId::get).collect(), searches.collect())
     }
@@ -203,6 +214,8 @@ impl Machine {
             Direction::Descending => u64::MAX - ids.end(),
         });
         let term = Term::of(filter).number();
-        (!segments.is_empty()).then_some(ArchiveSearch { term, segments, direction })
+        let ends = filter.since_at_least_ms.unwrap_or(0)..=filter.since_at_most_ms.unwrap_or(u64::MAX);
+        let ends = (ends != (0..=u64::MAX)).then(|| (ends, self.time_offset()));
+        (!segments.is_empty()).then_some(ArchiveSearch { term, segments, direction, ends })
     }
 }

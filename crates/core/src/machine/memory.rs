@@ -62,14 +62,15 @@ impl Machine {
         self.tasks.get(id).and_then(Task::durable).map_or(RECORDS_BYTES_MAX, |it| it.bytes)
     }
 
-    /// Takes everything but the counters and the API keys, so that a snapshot can use the memory.
+    /// Takes everything but the counters, the API keys and the logouts, so that a snapshot can use the memory.
     /// The rest can only authenticate requests.
     pub fn unload(&mut self) -> Self {
         let api_keys = std::mem::take(&mut self.api_keys);
+        let logouts = std::mem::take(&mut self.logouts);
         let (counters, totals) = (self.counters, self.totals);
         std::mem::replace(
             self,
-            Self { counters, api_keys, totals, is_unloaded: true, ..Self::default() },
+            Self { counters, api_keys, logouts, totals, is_unloaded: true, ..Self::default() },
         )
     }
 

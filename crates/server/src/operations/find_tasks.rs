@@ -156,7 +156,7 @@ async fn step(
     Ok((index, views))
 }
 
-/// Returns a text, also without the spaces with which pages show JSON, and with the escapes of Python.
+/// Returns a text, also without the spaces with which pages show JSON, and with the escapes of JSON.
 fn spellings(text: String) -> BTreeSet<String> {
     let escape = |mut all: String, unit: u16| {
         match char::from_u32(unit.into()).filter(char::is_ascii) {
@@ -166,7 +166,8 @@ fn spellings(text: String) -> BTreeSet<String> {
         all
     };
     let compact = text.replace("\": ", "\":").replace(", \"", ",\"");
-    [text, compact]
+    let quoted = serde_json::Value::from(text.as_str()).to_string();
+    [text, compact, quoted[1..quoted.len() - 1].to_owned()]
         .into_iter()
         .flat_map(|it| [it.encode_utf16().fold(String::new(), escape), it])
         .collect()

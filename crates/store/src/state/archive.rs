@@ -1,9 +1,11 @@
 //! Reads and searches the archive.
 
+use std::ops::RangeInclusive;
+
 use ferry_core::row::ArchivedRow;
 use ferry_core::{ArchiveSearch, Direction};
-use ferry_types::TaskId;
 use ferry_types::limits::ENTRY_BYTES_MAX;
+use ferry_types::{TaskId, Timestamp};
 
 use super::State;
 use super::keyspace::{archived_key, index_key, task_key};
@@ -11,6 +13,8 @@ use crate::StoreError;
 
 /// Number of rows that are read at once. Rows with many labels or dependencies are large.
 const CHUNK_ROWS: usize = 64;
+/// Number of keys of the index that are read at once, after the first ones did not match.
+const CHUNK_KEYS: usize = 4_096;
 
 impl State {
     /// Passes those of the tasks that are archived to `take`, with their sizes, until it returns false.
@@ -63,31 +67,49 @@ impl State {
     /// # Errors
     /// The database has failed; stop the node.
     pub fn search_index(&self, search: &ArchiveSearch, max: usize) -> Result<Vec<u64>, StoreError> {
-        let (db, mut found) = (self.db(), Vec::new());
-        let position = |id: &u64| search.direction.position(TaskId::new(*id));
+        let mut found = Vec::new();
         for (segment, ids) in &search.segments {
             // Once there are enough, only earlier ones matter.
             let last = found.last().copied().filter(|_| found.len() == max);
-            let (low, high, direction) = match search.direction {
-                Direction::Ascending => (
-                    *ids.start(),
-                    last.unwrap_or(u64::MAX).min(*ids.end()),
-                    rocksdb::Direction::Forward,
-                ),
-                Direction::Descending => {
-                    (last.unwrap_or(0).max(*ids.start()), *ids.end(), rocksdb::Direction::Reverse)
-                }
+            let ids = match search.direction {
+                Direction::Ascending => *ids.start()..=last.unwrap_or(u64::MAX).min(*ids.end()),
+                Direction::Descending => last.unwrap_or(0).max(*ids.start())..=*ids.end(),
             };
-            if low > high {
+            if ids.is_empty() {
                 break;
             }
-            let [low, high] = [low, high].map(|id| index_key(*segment, search.term, id));
-            let rows = db.range(&low, &high, direction, max, usize::MAX)?;
-            found.extend(
-                rows.iter().filter_map(|(key, _)| Some(u64::from_be_bytes(*key.last_chunk()?))),
-            );
-            found.sort_by_key(position);
+            found.extend(self.search_segment(search, *segment, ids, max)?);
+            found.sort_by_key(|id| search.direction.position(TaskId::new(*id)));
             found.truncate(max);
+        }
+        Ok(found)
+    }
+
+    /// Returns at least the first `max` matching tasks of one segment, if it has as many.
+    fn search_segment(
+        &self,
+        search: &ArchiveSearch,
+        segment: u64,
+        mut ids: RangeInclusive<u64>,
+        max: usize,
+    ) -> Result<Vec<u64>, StoreError> {
+        let number = |bytes: &[u8]| bytes.last_chunk().copied().map_or(0, u64::from_be_bytes);
+        let direction = match search.direction {
+            Direction::Ascending => rocksdb::Direction::Forward,
+            Direction::Descending => rocksdb::Direction::Reverse,
+        };
+        let (mut found, mut count) = (Vec::new(), max);
+        while found.len() < max && !ids.is_empty() {
+            let [low, high] = [ids.start(), ids.end()].map(|id| index_key(segment, search.term, *id));
+            let rows = self.db().range(&low, &high, direction, count, usize::MAX)?;
+            let matching = rows.iter().filter(|it| search.admits(Timestamp::from_millis(number(&it.1))));
+            found.extend(matching.map(|it| number(&it.0)));
+            let Some((last, _)) = rows.get(count - 1) else { break };
+            ids = match search.direction {
+                Direction::Ascending => number(last) + 1..=*ids.end(),
+                Direction::Descending => *ids.start()..=number(last) - 1,
+            };
+            count = CHUNK_KEYS;
         }
         Ok(found)
     }

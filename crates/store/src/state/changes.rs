@@ -56,7 +56,8 @@ fn add(table: &mut Memtable, change: &Change) {
         Change::PutArchived(row) => {
             table.delete(&task_key(TaskId::new(row.task.id)));
             table.put(&archived_key(row.task.id), encoded(row));
-            index_keys(row).for_each(|key| table.put(&key, Bytes::new()));
+            let end = copied(&row.task.finished_at_ms.unwrap_or(0).to_be_bytes());
+            index_keys(row).for_each(|key| table.put(&key, end.clone()));
         }
         Change::DeleteArchived(row) => {
             table.delete(&archived_key(row.task.id));

@@ -67,7 +67,7 @@ pub(crate) enum Keyspace {
     Segment = 0x1d,
     /// Followed by the task's number.
     Archived = 0x1e,
-    /// Followed by the numbers of the segment, of the term and of the task. Has no value.
+    /// Followed by the numbers of the segment, of the term and of the task. Has the end of the task.
     Index = 0x1f,
     /// A single row; the key is the tag.
     Logouts = 0x20,

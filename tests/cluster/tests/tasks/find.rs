@@ -26,7 +26,7 @@ async fn one_request_finds_a_task_among_many() {
     let waiting = client.enqueue_many("mail", MANY).await;
     let labels = json!({ "tenant": "acme" });
     let task =
-        json!({ "payload": { "to": "ada" }, "priority": 9, "type": "send", "labels": labels });
+        json!({ "payload": { "to": "ada \"a\\b\"" }, "priority": 9, "type": "send", "labels": labels });
     let last = client.enqueue("mail", task).await;
     assert_eq!(kill(&client, "mail", "mailbox full").await, last);
     for query in [
@@ -35,6 +35,7 @@ async fn one_request_finds_a_task_among_many() {
         "labels=tenant%3Dacme",
         "error=full",
         "payload=ada&order=newest",
+        "payload=ada%20%22a%5Cb&order=newest",
         "state=dead&max_age_ms=600000",
     ] {
         assert_eq!(find(&client, query).await, [last.as_str()], "{query}");
