@@ -114,7 +114,7 @@ def fill() -> dict[str, str]:
 def fill_archive(count: int) -> dict[str, str]:
     """Runs tasks in a queue that keeps them, and returns the pages that read them."""
     api("PUT", "/queues/mail", {"result_retention_ms": 720 * HOUR_MS})
-    owner = archive.Node("")
+    owner = archive.Node("", "unused")
     times: list[float] = []
     owner.connection = node
     archive.fill(owner, range(count), times)
