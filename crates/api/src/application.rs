@@ -40,6 +40,9 @@ pub struct Declaration {
     pub rollback_after_ms: Option<u64>,
     /// The `applied_at_ms` of the last answer, by which a repetition notices a restore.
     pub applied_at_ms: Option<u64>,
+    /// The time for which the application's store keeps large values, in milliseconds. The request
+    /// fails unless all its queues drop their ended tasks sooner.
+    pub values_kept_ms: Option<u64>,
     /// The settings that the code names, by queue. Dead-letter queues and the queues of schedules
     /// are created too.
     #[serde(deserialize_with = "json::or_default")]

@@ -12,6 +12,8 @@ pub const FERRY_TIMEOUT_MS: &str = "ferry-timeout-ms";
 pub const FERRY_RETRIES: &str = "ferry-retries";
 /// The lease of the running task that makes a request.
 pub const FERRY_LEASE: &str = "ferry-lease";
+/// Present if a worker can open sealed values.
+pub const FERRY_SEALING: &str = "ferry-sealing";
 /// `true` if the response repeats the response to an earlier request with the same idempotency key.
 pub const FERRY_REPLAYED: &str = "ferry-replayed";
 /// The maximum age of the state that a stale read returns, in milliseconds.

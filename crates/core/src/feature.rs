@@ -137,6 +137,8 @@ pub enum Feature {
     ManualRuns,
     /// Logging out ends a session of the dashboard on all nodes.
     Logouts,
+    /// A queue can be sealed.
+    Sealing,
 }
 
 impl Feature {
@@ -197,7 +199,8 @@ impl Feature {
             | Self::AttemptReports
             | Self::Sums
             | Self::ManualRuns
-            | Self::Logouts => 5,
+            | Self::Logouts
+            | Self::Sealing => 5,
         }
     }
 }
@@ -251,6 +254,7 @@ impl Command {
             }
             Self::PutSchedule(put) if put.settings.declared.is_some() => Some(Feature::Precedence),
             Self::PutSchedule(put) => of_task(&put.settings.task),
+            Self::PutQueue(put) if put.settings.sealed => Some(Feature::Sealing),
             Self::PutQueue(put) => put.settings.needs_precedence().then_some(Feature::Precedence),
             _ => self.new_tasks().find_map(of_task),
         }
@@ -297,6 +301,7 @@ impl fmt::Display for Feature {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::ApiKeys => out.write_str("managing API keys"),
+            Self::Sealing => out.write_str("sealing a queue"),
             Self::JobKeys => out.write_str("importing tasks with their job keys"),
             Self::Compensation => out.write_str("a retry that keeps or discards records"),
             Self::Precedence => out.write_str("a task type with handlers or another queue"),

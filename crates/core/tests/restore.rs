@@ -255,3 +255,15 @@ fn workflow_with_missing_tasks_is_rejected() {
             && is_rejected(1, finished, 1)
     );
 }
+
+#[test]
+fn a_node_knows_the_logouts_while_it_loads_a_snapshot() {
+    let (mut machine, end) = (Machine::default(), ferry_types::Timestamp::from_millis(9));
+    let logout = ferry_core::Command::LogOut(ferry_core::command::LogOut { end_ms: 9 });
+    let level = *ferry_core::FORMAT_LEVELS.end();
+    let entry = ferry_core::Entry { level, proposals: vec![logout.into()], ..Default::default() };
+    assert!(machine.has_session(end));
+    machine.apply(ferry_types::LogIndex::new(1), entry);
+    drop(machine.unload());
+    assert!(!machine.has_session(end));
+}

@@ -52,7 +52,10 @@ function elementOf({ part, try_id }) {
 function receive({ data, lastEventId }) {
   const { chunk, gap, end } = JSON.parse(data);
   lastId = lastEventId;
-  if (chunk) {
+  if (chunk?.value?.["$ferry:value"]?.startsWith?.("siv1.")) {
+    section.hidden = false;
+    text.textContent = `(${chunk.number} sealed ${chunk.number === 1 ? "chunk" : "chunks"})`;
+  } else if (chunk) {
     // Other values stay as they were sent, because parsing rounds large numbers.
     add(elementOf(chunk), typeof chunk.value === "string" ? chunk.value : `${data.slice(data.indexOf('"value":') + 8, -2)}\n`);
   } else if (gap) add(document.createElement("small"), `Chunks ${gap.first} to ${gap.last} were dropped`);

@@ -144,7 +144,8 @@ pub(crate) fn error_line(error: &str) -> String {
 /// Writes a message of the API as a sentence, with quotation marks around its names.
 pub(crate) fn sentence(message: &str) -> String {
     let mut marks = ['“', '”'].into_iter().cycle();
-    let mut letters = message.chars().map(|it| if it == '`' { marks.next().unwrap_or(it) } else { it });
+    let mut letters =
+        message.chars().map(|it| if it == '`' { marks.next().unwrap_or(it) } else { it });
     let first = letters.next().map(|it| it.to_ascii_uppercase());
     first.into_iter().chain(letters).chain((!message.ends_with('.')).then_some('.')).collect()
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use ferry_api::escape_json;
+use ferry_api::{Envelope, escape_json};
 use minijinja::Value;
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
@@ -21,7 +21,9 @@ pub(crate) fn parse(response: &[u8]) -> serde_json::Result<Value> {
 
 /// Puts each item on its own line. Changes only the white space between the tokens.
 pub(crate) fn indented(json: &str) -> String {
-    if json.len() > INDENTED_BYTES_MAX {
+    if let Some(envelope) = Envelope::of_json(json.as_bytes()) {
+        return envelope.to_string();
+    } else if json.len() > INDENTED_BYTES_MAX {
         return escape_json(json).into_owned();
     }
     let (mut text, mut depth, mut previous) = (String::new(), 0_usize, ' ');
@@ -49,6 +51,9 @@ pub(crate) fn start(json: &str) -> String {
 
 /// Returns the beginning of any JSON on one line.
 pub(crate) fn beginning(json: &str) -> String {
+    if let Some(envelope) = Envelope::of_json(json.as_bytes()) {
+        return envelope.to_string();
+    }
     let mut characters = compact(json).map(|(character, _)| character);
     let mut text: String = characters.by_ref().take(START_LENGTH).collect();
     text.extend(characters.next().map(|_| '…'));

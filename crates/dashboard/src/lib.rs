@@ -236,7 +236,10 @@ impl Dashboard {
         let mut notice = form.notice(&response, changed);
         if let Some(problem) = problems.first() {
             let count = format::count(problems.len() as u64);
-            notice.push_str(&format!(". Not changed: {count}. {}", format::sentence(&problem.detail)));
+            notice.push_str(&format!(
+                ". Not changed: {count}. {}",
+                format::sentence(&problem.detail)
+            ));
         }
         Ok(response::with_notice(redirect(&form.next(&response)), &notice))
     }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::path::Path;
 
 use bytes::Bytes;
-use ferry_api::{escape_json, escape_lines};
+use ferry_api::{Envelope, escape_json, escape_lines};
 use http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderValue, REFERRER_POLICY,
     X_CONTENT_TYPE_OPTIONS,
@@ -77,6 +77,8 @@ impl Templates {
         environment.add_filter("decoded", format::decoded);
         environment.add_filter("duration", format::duration);
         environment.add_filter("encode", format::encode);
+        environment
+            .add_filter("envelope", |json: &str| Envelope::of_json(json.as_bytes()).is_some());
         environment.add_filter("error_line", format::error_line);
         environment.add_filter("error_text", ferry_api::error_text);
         environment.add_filter("exact_duration", format::exact_duration);
@@ -88,6 +90,10 @@ impl Templates {
         environment.add_filter("json_stored", |json: &str| escape_json(json).into_owned());
         environment.add_filter("json_text", |text: &str| serde_json::Value::from(text).to_string());
         environment.add_filter("local_time", format::local_time);
+        environment.add_filter("log_text", |lines: Vec<String>| {
+            let sealed = lines.first().and_then(|line| Envelope::of_line(line));
+            sealed.map_or_else(|| lines.join("\n"), |it| it.to_string())
+        });
         environment.add_filter("may", permissions::may);
         environment.add_filter("quote", format::quote);
         environment.add_filter("relative", format::relative);

@@ -156,6 +156,7 @@ impl Timeline {
         let value = |record: &RecordDocument| {
             let child = record.task.map(|id| format!(" of {id}")).unwrap_or_default();
             if let Some(text) = record.error_of_step().or(record.error.clone()) {
+                let text = ferry_api::error_text(&text);
                 return Some(WholeValue { title: format!("Error{child}"), text });
             }
             let title = match record.kind {

@@ -35,7 +35,7 @@ use crate::request::ApiRequest;
 use crate::response;
 
 /// Request headers that the leader needs.
-const REQUEST_HEADERS: [HeaderName; 9] = [
+const REQUEST_HEADERS: [HeaderName; 10] = [
     ACCEPT,
     AUTHORIZATION,
     CONTENT_TYPE,
@@ -43,6 +43,7 @@ const REQUEST_HEADERS: [HeaderName; 9] = [
     HeaderName::from_static(names::IDEMPOTENCY_KEY),
     HeaderName::from_static(names::FERRY_LEASE),
     HeaderName::from_static(names::FERRY_RETRIES),
+    HeaderName::from_static(names::FERRY_SEALING),
     HeaderName::from_static(names::PREFER),
     HeaderName::from_static(names::TRACEPARENT),
 ];

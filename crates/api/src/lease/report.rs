@@ -11,7 +11,7 @@ use serde_with::skip_serializing_none;
 use super::settlement::truncate;
 use crate::json::Rfc3339;
 use crate::problem::invalid_field::millis;
-use crate::{InvalidField, json};
+use crate::{Envelope, InvalidField, json};
 
 /// Longer errors of steps are truncated.
 const STEP_ERROR_BYTES_MAX: usize = 512;
@@ -144,14 +144,15 @@ impl Report {
     /// # Errors
     /// The first invalid field.
     pub fn check(mut self) -> Result<Self, InvalidField> {
-        let bytes = self.progress.as_ref().map_or(0, |progress| progress.get().len());
+        let bytes = self.progress.as_ref().map_or(0, |it| Envelope::opened_bytes(it.get()));
         InvalidField::check_length("progress", bytes, PROGRESS_BYTES_MAX, "bytes")?;
         InvalidField::check_length("output", self.output.len(), CHUNKS_PER_REPORT_MAX, "items")?;
         if let Some((index, chunk)) =
             self.output.iter().enumerate().max_by_key(|it| it.1.get().len())
         {
             let field = format!("output[{index}]");
-            InvalidField::check_length(&field, chunk.get().len(), CHUNK_BYTES_MAX, "bytes")?;
+            let bytes = Envelope::opened_bytes(chunk.get());
+            InvalidField::check_length(&field, bytes, CHUNK_BYTES_MAX, "bytes")?;
             if self.output_offset.is_none() {
                 let rule = "is required with `output`: the number of chunks that this lease has sent before";
                 return Err(InvalidField::new("output_offset", rule));

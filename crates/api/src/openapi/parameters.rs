@@ -56,6 +56,9 @@ pub(super) struct DequeueHeaders {
     /// or left out if they have ended.
     #[schemars(rename = "Ferry-Retries")]
     retries: Option<u32>,
+    /// Says that the worker can open sealed values. A sealed queue refuses others.
+    #[schemars(rename = "Ferry-Sealing")]
+    sealing: Option<bool>,
 }
 
 /// Returns the descriptions of the shared parameters by name.

@@ -97,6 +97,10 @@ pub struct QueueSettings {
     /// key share one turn.
     #[serde(deserialize_with = "json::or_default")]
     pub fair: bool,
+    /// Refuses payloads and signals that are not sealed, and workers without the header
+    /// `Ferry-Sealing`. It stays when an application stops declaring it.
+    #[serde(deserialize_with = "json::or_default", skip_serializing_if = "std::ops::Not::not")]
+    pub sealed: bool,
     /// The rule by which tasks are assigned to registered workers.
     #[serde(deserialize_with = "json::or_default")]
     pub assign: AssignPolicy,
@@ -204,6 +208,7 @@ impl Default for QueueSettings {
             key_concurrency: None,
             key_rate: None,
             fair: false,
+            sealed: false,
             assign: AssignPolicy::Pull,
             dead_letter_queue: None,
             annotations: BTreeMap::new(),

@@ -6,7 +6,7 @@
 
 use serde::Deserialize;
 
-use crate::escape_lines;
+use crate::{Envelope, escape_lines};
 
 const TRACEBACK: &str = "Traceback (most recent call last):";
 
@@ -25,6 +25,9 @@ pub fn error_text(error: &str) -> String {
     let error = error.trim_end();
     let (before, last) = error.rsplit_once('\n').unwrap_or(("", error));
     let before = before.trim_end();
+    if let Some(envelope) = Envelope::of_line(last) {
+        return escape(format!("{before}\n{envelope}").trim_start());
+    }
     let trailer = last.starts_with(r#"{"exception":"#).then(|| serde_json::from_str(last).ok());
     match trailer.flatten() {
         Some(Trailer { exception, message: Some(message), traceback })

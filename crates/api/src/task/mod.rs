@@ -72,6 +72,9 @@ pub struct TaskList {
     pub next_page_token: Option<String>,
     /// The number of payloads that this request has searched; left out without a search.
     pub payloads_searched: Option<usize>,
+    /// True if the query searches payloads or errors, and cannot read those of a sealed queue.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_sealed: bool,
     /// The number of matching tasks in each state; left out without `counts=true`.
     pub counts: Option<crate::StateCounts>,
     /// The states whose counts are lower bounds, because a request counts only up to 1,000 tasks of

@@ -116,6 +116,9 @@ pub struct QueueSettings {
     /// The declared options of task types. A command without any keeps the stored ones.
     #[prost(message, optional, boxed, tag = "22")]
     pub types: Option<Box<TaskTypes>>,
+    /// True if the leader refuses plain values, and workers that cannot open sealed ones.
+    #[prost(bool, tag = "23")]
+    pub sealed: bool,
 }
 
 impl QueueSettings {
@@ -147,6 +150,7 @@ impl QueueSettings {
             declared: None,
             key_rate: None,
             types: None,
+            sealed: false,
         }
     }
 }

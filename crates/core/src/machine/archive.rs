@@ -214,7 +214,8 @@ impl Machine {
             Direction::Descending => u64::MAX - ids.end(),
         });
         let term = Term::of(filter).number();
-        let ends = filter.since_at_least_ms.unwrap_or(0)..=filter.since_at_most_ms.unwrap_or(u64::MAX);
+        let ends =
+            filter.since_at_least_ms.unwrap_or(0)..=filter.since_at_most_ms.unwrap_or(u64::MAX);
         let ends = (ends != (0..=u64::MAX)).then(|| (ends, self.time_offset()));
         (!segments.is_empty()).then_some(ArchiveSearch { term, segments, direction, ends })
     }

@@ -93,6 +93,14 @@ impl Machine {
         Some(&self.queues.get(self.queues.number(name)?)?.settings)
     }
 
+    pub fn is_sealed(&self, queue: &str) -> bool {
+        self.queue_settings(queue).is_some_and(|it| it.sealed)
+    }
+
+    pub fn sealed_queues(&self) -> impl Iterator<Item = &QueueName> {
+        self.queues.active().filter(|(_, it)| it.settings.sealed).map(|(_, it)| &it.name)
+    }
+
     /// Returns true if a queue exists.
     pub fn has_queue(&self, name: &str) -> bool {
         self.queues.number(name).is_some()

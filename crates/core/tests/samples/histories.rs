@@ -1,4 +1,4 @@
-use ferry_core::command::{LogOut, RetryFrom, RunSchedule};
+use ferry_core::command::{LogOut, QueueSettings, RetryFrom, RunSchedule};
 use ferry_core::row::{CountersRow, LeaderRow, LogoutsRow};
 use ferry_core::{Command, Entry};
 
@@ -24,6 +24,7 @@ pub(crate) fn check(golden: &mut Golden) {
     }
     let returning = Command::RetryFrom(RetryFrom { returns: true, ..RetryFrom::default() }.into());
     golden.check(("command-return-from", Entry { proposals: vec![returning.into()], ..tick().1 }));
+    golden.check(("settings-sealed", QueueSettings { sealed: true, ..QueueSettings::standard() }));
     golden.check(("row-logouts", LogoutsRow { ends_ms: vec![940], all_until_ms: 941 }));
     super::sagas::check(golden);
 }

@@ -58,6 +58,7 @@ const SETTINGS: QueueSettings = QueueSettings {
     rate: None,
     key_concurrency: None,
     fair: false,
+    sealed: false,
     assign: None,
     max_lost_leases: 117,
     time_limit_ms: Some(118),

@@ -238,8 +238,7 @@ fn put(words: &mut Words) -> PutQueue {
         declared: None,
         annotations: std::iter::from_fn(|| words.label()).collect(),
         dead_letter_queue: words.option("dead_letters"),
-        key_rate: None,
-        types: None,
+        ..standard
     };
     // The queue must have the standard settings, except for this lease duration.
     let expected = words.duration("expected_lease");

@@ -19,7 +19,7 @@ use ferry_core::{Machine, Rejection};
 use ferry_replica::Replica;
 use ferry_types::{Permission, TaskId, WorkflowId};
 
-use super::{Grants, view};
+use super::{Grants, sealing, view};
 use crate::request::ApiRequest;
 use crate::response::ApiError;
 use crate::state::{Services, read_disk};
@@ -31,16 +31,25 @@ use crate::state::{Services, read_disk};
 /// the state machine rejects them like leases that do not exist.
 ///
 /// # Errors
-/// The API key lacks a permission, was deleted or has expired.
+/// The API key lacks a permission, was deleted or has expired, or a sealed queue refuses the command.
 pub(crate) async fn authorize(
     services: &Services,
     request: &ApiRequest,
     command: &mut Command,
     patience: Duration,
 ) -> Result<(), ApiError> {
-    if request.caller.restricted().is_none() {
-        return Ok(());
+    if request.caller.restricted().is_some() {
+        check_permissions(services, request, command, patience).await?;
     }
+    services.replica.view(|_, machine| sealing::check(machine, request, command))
+}
+
+async fn check_permissions(
+    services: &Services,
+    request: &ApiRequest,
+    command: &mut Command,
+    patience: Duration,
+) -> Result<(), ApiError> {
     let (mut is_current, mut looked_up, mut rows) = (false, Vec::new(), Vec::new());
     loop {
         let (index, missing, is_done) = view(services, request, |index, machine, grants| {
@@ -83,9 +92,6 @@ pub(crate) async fn authorize_dequeue(
     dequeue: &CheckedDequeue,
     patience: Duration,
 ) -> Result<(), ApiError> {
-    if request.caller.restricted().is_none() {
-        return Ok(());
-    }
     let queues = dequeue.queues.iter().map(|queue| queue.as_str().into()).collect();
     let worker = dequeue.worker.as_ref().map(|worker| worker.as_str().into());
     let dequeue = Dequeue { queues, worker, ..Dequeue::default() };

@@ -75,13 +75,16 @@ pub(crate) async fn find_tasks(
     let next_page_token = next.map(|last| page.token(&last.to_string()));
     let payloads_searched = search.payload.is_some().then_some(searched);
     let mut list = TaskList { tasks, next_page_token, payloads_searched, ..TaskList::default() };
-    list.complete_since = access::view(services, request, |_, machine, grants| {
-        let has_archive = search.filter.state.is_none() || search.filter.state().is_archived();
-        Ok(machine.complete_since(|queue| {
-            has_archive
-                && search.filter.queue.as_deref().is_none_or(|only| only == queue.as_str())
+    access::view(services, request, |_, machine, grants| {
+        let is_searched = |queue: &QueueName| {
+            search.filter.queue.as_deref().is_none_or(|only| only == queue.as_str())
                 && grants.allows(Permission::Read, queue.as_str())
-        }))
+        };
+        let has_archive = search.filter.state.is_none() || search.filter.state().is_archived();
+        list.complete_since = machine.complete_since(|queue| has_archive && is_searched(queue));
+        let has_text = search.payload.is_some() || search.filter.error_text().is_some();
+        list.skips_sealed = has_text && machine.sealed_queues().any(is_searched);
+        Ok(())
     })?;
     if search.wants_counts {
         add_counts(services, request, &search.filter, &mut list).await?;

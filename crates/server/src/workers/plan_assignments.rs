@@ -9,6 +9,7 @@ use ferry_types::{Permission, QueueName, Timestamp};
 
 use super::Streams;
 use super::projected_capacity::{PendingChanges, ProjectedCapacity};
+use crate::access;
 
 /// Maximum number of assignments in a proposal. There are fewer if their payloads reach
 /// [`DEQUEUE_BYTES_MAX`].
@@ -91,14 +92,16 @@ pub(super) fn plan_assignments(
     plan
 }
 
-/// Returns true if the API key that has registered a worker still has `consume` for a queue.
+/// Returns true if a worker can open the tasks of a queue, and its API key still has `consume` for it.
 pub(super) fn may_consume(
     machine: &Machine,
     now: Timestamp,
     worker: &WorkerView<'_>,
     queue: &str,
 ) -> bool {
-    if worker.owner.is_empty() {
+    if !access::can_open(machine, worker, queue) {
+        return false;
+    } else if worker.owner.is_empty() {
         return true;
     }
     let api_key = machine.api_key(worker.owner).filter(|api_key| !api_key.has_expired(now));

@@ -100,9 +100,11 @@ impl State {
         };
         let (mut found, mut count) = (Vec::new(), max);
         while found.len() < max && !ids.is_empty() {
-            let [low, high] = [ids.start(), ids.end()].map(|id| index_key(segment, search.term, *id));
+            let [low, high] =
+                [ids.start(), ids.end()].map(|id| index_key(segment, search.term, *id));
             let rows = self.db().range(&low, &high, direction, count, usize::MAX)?;
-            let matching = rows.iter().filter(|it| search.admits(Timestamp::from_millis(number(&it.1))));
+            let matching =
+                rows.iter().filter(|it| search.admits(Timestamp::from_millis(number(&it.1))));
             found.extend(matching.map(|it| number(&it.0)));
             let Some((last, _)) = rows.get(count - 1) else { break };
             ids = match search.direction {

@@ -16,7 +16,7 @@ const EXAMPLES: &str = "ApiKeys TaskChanges Import FailureDetails WorkflowOption
     MoveRules Revivals RetriesFromSteps StartOver BackoffResets CancelHandlers RecordDetails \
     Processes TaskTypes StoredRequests NackOptions LeasesAhead Output BackupKeys Quota Orphans \
     Compensation HeldKeys Outages Precedence PausedKeys Repairs Archive AttemptReports Sums \
-    ManualRuns";
+    ManualRuns Sealing";
 
 /// Every cluster uses these features, or they leave nothing that a client can read.
 const INVISIBLE: &str = "LostLeases ErrorHistory TextBytes Search UnregisteredDrain BoundedWork \
@@ -179,6 +179,7 @@ impl Example<'_> {
                     self.post("schedules/*/run-now", json!({})).await;
                 }
             }
+            "Sealing" => _ = client.put_queue(name, json!({"sealed": true})).await,
             "PausedKeys" => {
                 client.enqueue(name, json!({"payload": 1, "key": "k"})).await;
                 self.post("queues/*/keys/pause", json!({"key": "k"})).await;

@@ -110,7 +110,8 @@ async fn the_archive_follows_the_retention_and_is_in_backups_and_exports() {
     assert_eq!(archived(&client).await, all.len());
     assert_eq!(ids(&client, "&since=2020-01-01T00:00:00Z").await, all);
     assert_eq!(ids(&client, "&until=2020-01-01T00:00:00Z").await, [""; 0]);
-    let end = client.get(&format!("/v1/tasks/{}", all[1_499])).await.expect(200)["finished_at"].take();
+    let end =
+        client.get(&format!("/v1/tasks/{}", all[1_499])).await.expect(200)["finished_at"].take();
     let end = end.as_str().expect("the task has ended");
     let late = ids(&client, &format!("&since={end}")).await;
     let early = ids(&client, &format!("&until={end}&order=newest")).await;

@@ -25,8 +25,7 @@ async fn one_request_finds_a_task_among_many() {
     let client = cluster.client(1);
     let waiting = client.enqueue_many("mail", MANY).await;
     let labels = json!({ "tenant": "acme" });
-    let task =
-        json!({ "payload": { "to": "ada \"a\\b\"" }, "priority": 9, "type": "send", "labels": labels });
+    let task = json!({ "payload": { "to": "ada \"a\\b\"" }, "priority": 9, "type": "send", "labels": labels });
     let last = client.enqueue("mail", task).await;
     assert_eq!(kill(&client, "mail", "mailbox full").await, last);
     for query in [

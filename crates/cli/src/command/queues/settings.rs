@@ -77,6 +77,10 @@ pub(super) struct Settings {
         default_missing_value = "true"
     )]
     fair: Option<bool>,
+    /// Refuse values that are not sealed, and workers without keys
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "true")]
+    sealed: Option<bool>,
     /// Assignment policy: pull, least_loaded, best_fit, or spread=LABEL [default: pull]
     #[arg(long, value_name = "POLICY", value_parser = assign_policy)]
     assign: Option<AssignPolicy>,
@@ -112,6 +116,7 @@ impl Settings {
             "key_concurrency": self.key_concurrency,
             "key_rate": self.key_rate.map(|rate| rate.with_burst(self.key_burst)),
             "fair": self.fair,
+            "sealed": self.sealed,
             "assign": self.assign,
             "dead_letter_queue": self.dead_letter_queue,
             "annotations": self.annotations.iter().cloned().collect::<Value>(),

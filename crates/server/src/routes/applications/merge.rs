@@ -133,7 +133,9 @@ pub(super) fn queue(
         }
     }
     let is_dropped = |field: &String| {
-        !wanted.contains_key(field)
+        // A worker that has lost its keys must not remove the seal.
+        field != "sealed"
+            && !wanted.contains_key(field)
             && !others.contains_key(field)
             && !held.contains(&field.as_str())
     };

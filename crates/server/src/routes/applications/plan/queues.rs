@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use ferry_api::QueueSettings;
-use ferry_core::Command;
+use ferry_api::{Code, QueueSettings};
+use ferry_core::{Command, command};
 use ferry_types::QueueName;
+use ferry_types::values::format_duration;
 
 use super::{Planner, Restraint, Step, Subject};
 use crate::request::parse_body;
@@ -104,6 +105,14 @@ impl Planner<'_> {
                 ))
             }));
         }
+        if let Some(kept_ms) = self.code.values_kept_ms.filter(|_| names_any) {
+            let new = if let Some(Command::PutQueue(put)) = &merged.command {
+                Some(&put.settings)
+            } else {
+                None
+            };
+            check_store(new.or(stored.as_ref()), kept_ms).map_err(|it| subject.failed(&it))?;
+        }
         for (field, other) in &merged.contested {
             self.contest(&subject, field, other)?;
         }
@@ -137,4 +146,23 @@ impl Planner<'_> {
             .filter(|it| it.1 > 0)
             .collect()
     }
+}
+
+/// Fails if a queue keeps an ended task for as long as the store keeps its values.
+fn check_store(settings: Option<&command::QueueSettings>, kept_ms: u64) -> Result<(), ApiError> {
+    let retentions = settings.into_iter().flat_map(|it| {
+        [
+            ("result_retention", Some(it.result_retention_ms)),
+            ("dead_retention", it.dead_retention_ms),
+        ]
+    });
+    retentions.filter(|(_, ms)| ms.is_none_or(|ms| ms >= kept_ms)).try_for_each(|(field, ms)| {
+        let (kept, retention) =
+            (format_duration(kept_ms), ms.map_or("unlimited".into(), format_duration));
+        let detail = format!(
+            "the store drops large values after {kept}, but its {field} is {retention}; \
+             declare a shorter one, or keep the values longer"
+        );
+        Err(ApiError::new(Code::InvalidArgument, detail))
+    })
 }

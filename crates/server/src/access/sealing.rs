@@ -1,0 +1,80 @@
+//! Keeps plain values out of sealed queues, and their tasks from workers that cannot open them.
+
+use ferry_api::headers::FERRY_SEALING;
+use ferry_api::{Code, Envelope};
+use ferry_core::command::{Command, Enqueue, Step};
+use ferry_core::{Machine, WorkerView};
+use ferry_types::TaskId;
+
+use crate::request::ApiRequest;
+use crate::response::ApiError;
+
+/// The label of a worker that has registered with [`FERRY_SEALING`].
+const LABEL: &str = "ferry.sealing";
+
+/// Returns false if a registered worker must not get the tasks of a queue.
+pub(crate) fn can_open(machine: &Machine, worker: &WorkerView<'_>, queue: &str) -> bool {
+    !machine.is_sealed(queue) || worker.settings.labels.contains_key(LABEL)
+}
+
+/// Also adds [`LABEL`] to the registration of a worker.
+#[expect(clippy::wildcard_enum_match_arm, reason = "other commands have no payload or signal")]
+pub(super) fn check(
+    machine: &Machine,
+    request: &ApiRequest,
+    command: &mut Command,
+) -> Result<(), ApiError> {
+    let value = |queue: &str, json: &[u8]| {
+        let is_sealed = || Envelope::of_json(json).is_some_and(|it| it.key.is_some());
+        refuse(queue, machine.is_sealed(queue) && !is_sealed(), "this value is not")
+    };
+    let of_task = |id, json: &[u8]| {
+        machine.queue_of_task(TaskId::new(id)).map_or(Ok(()), |it| value(it.as_str(), json))
+    };
+    let enqueue = |it: &Enqueue| it.tasks.iter().try_for_each(|new| value(&it.queue, &new.payload));
+    let opens = || request.headers.contains_key(FERRY_SEALING);
+    let worker = |queues: &[String]| {
+        let check =
+            |it: &String| refuse(it, machine.is_sealed(it) && !opens(), "this worker has no key");
+        queues.iter().try_for_each(check)
+    };
+    match command {
+        Command::Enqueue(it) => enqueue(it),
+        Command::StartChildren(start) => enqueue(&start.enqueue),
+        Command::Transact(all) => all.operations.iter().try_for_each(|it| match &it.step {
+            Some(Step::Enqueue(it)) => enqueue(it),
+            _ => Ok(()),
+        }),
+        Command::SubmitWorkflow(all) => all.tasks.iter().try_for_each(|it| {
+            let handler = all.options.as_ref().and_then(|it| it.on_failure.as_ref());
+            handler.map_or(Ok(()), |handler| value(&it.queue, handler.payload.as_bytes()))?;
+            value(&it.queue, &it.task.payload)
+        }),
+        Command::Import(all) => {
+            all.tasks.iter().try_for_each(|it| value(&it.task.queue, &it.task.task.payload))
+        }
+        // An operator must be able to pause a schedule that is older than the seal.
+        Command::PutSchedule(put) if !put.settings.paused => {
+            value(&put.settings.queue, &put.settings.task.payload)
+        }
+        Command::ChangeTask(it) => {
+            it.payload.as_ref().map_or(Ok(()), |json| of_task(it.task, json))
+        }
+        Command::StartOver(it) => of_task(it.task, &it.payload),
+        Command::Signal(it) if it.value.is_empty() || it.value == "null" => Ok(()),
+        Command::Signal(it) if it.unique.is_some() => value(&it.queue, &it.value),
+        Command::Signal(it) => of_task(it.task, &it.value),
+        Command::Dequeue(it) => worker(&it.queues),
+        Command::PutWorker(put) => {
+            put.settings.labels.extend(opens().then(|| (LABEL.into(), "true".into())));
+            worker(&put.settings.queues)
+        }
+        _ => Ok(()),
+    }
+}
+
+fn refuse(queue: &str, is_refused: bool, reason: &str) -> Result<(), ApiError> {
+    let advice = "use a library or the command, with FERRY_SEALING_KEYS_FILE";
+    let detail = || format!("the queue {queue} is sealed, and {reason}; {advice}");
+    if is_refused { Err(ApiError::new(Code::Forbidden, detail())) } else { Ok(()) }
+}
