@@ -47,6 +47,8 @@ from ferry_queue.errors import (
     TaskCancelled,
     TaskFailed,
     UnconfirmedJobs,
+    ValueDamaged,
+    ValueUnavailable,
 )
 from ferry_queue.executor import Executor
 from ferry_queue.future import TaskFuture
@@ -54,6 +56,7 @@ from ferry_queue.options import Retry, TaskOptions
 from ferry_queue.queue import DistributedQueue
 from ferry_queue.relay.rows import OutboxRow
 from ferry_queue.scheduler import DistributedTaskScheduler
+from ferry_queue.transport.envelopes import ValueStore
 
 __all__ = [
     "App",
@@ -100,6 +103,9 @@ __all__ = [
     "TaskLogHandler",
     "TaskOptions",
     "UnconfirmedJobs",
+    "ValueDamaged",
+    "ValueStore",
+    "ValueUnavailable",
     "group",
     "report_progress",
 ]

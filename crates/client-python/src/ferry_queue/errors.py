@@ -81,6 +81,14 @@ class NonRetryableError(Exception):
     """Raise this exception, or a subclass, in a task that must not be retried."""
 
 
+class ValueUnavailable(FerryError):
+    """This process lacks the key for a value, or its store is down. A job uses no attempt."""
+
+
+class ValueDamaged(FerryError, NonRetryableError):
+    """A sealed or stored value was changed or deleted."""
+
+
 class RunFailed(Picklable):
     """The function of the run `name` has raised an exception with this `type` and `message`.
 

@@ -75,6 +75,7 @@ class Client:
 
     async def send(self, request: Request, deadline: float = math.inf) -> Answer:
         """Sends a request until a node answers it."""
+        await self.encode(request)
         retries = Retries(self.cluster, request, deadline)
         while True:
             try:
@@ -84,17 +85,25 @@ class Client:
                 pause = retries.failed(error)
             await asyncio.sleep(pause)
 
+    async def encode(self, request: Request) -> None:
+        """Passes a request through the codec, without blocking the event loop."""
+        if (codec := self.cluster.codec).may_block(request):
+            await asyncio.to_thread(codec.encode, request)
+        else:
+            codec.encode(request)
+
     async def run(self, operation: Operation[T], deadline: float = math.inf) -> T:
         """Runs an operation and returns its result. A deadline shortens the retries."""
         try:
             step = next(operation)
             while True:
-                if not isinstance(step, Request):
-                    await asyncio.sleep(step)
-                    step = next(operation)
-                    continue
                 try:
-                    answer = await self.send(step, deadline)
+                    if isinstance(step, Request):
+                        answer: object = await self.send(step, deadline)
+                    else:
+                        answer = await (
+                            asyncio.to_thread(step) if callable(step) else asyncio.sleep(step)
+                        )
                 except FerryError as error:
                     step = operation.throw(error)
                 else:
@@ -176,4 +185,4 @@ class Client:
             except OSError as error:
                 raise self.cluster.failure_at(url, error) from error
             if not self.cluster.has_new_key(response, sent):
-                return answer_from(response, request)
+                return answer_from(response, request, self.cluster.codec.decode)

@@ -19,12 +19,13 @@ from typing import Any
 
 from ferry_queue.aio import sender
 from ferry_queue.aio.client import Client
-from ferry_queue.errors import FerryError, LeaseLost, RequestRejected
+from ferry_queue.errors import FerryError, LeaseLost, RequestRejected, ValueUnavailable
 from ferry_queue.running.attempt import decode_payload
 from ferry_queue.running.live import Live
 from ferry_queue.running.outcome import Outcome
 from ferry_queue.running.report import Report
-from ferry_queue.transport.documents import encode
+from ferry_queue.transport.documents import UNOPENED, encode
+from ferry_queue.transport.envelopes import INLINE_BYTES_MAX
 
 # Fraction of the lease duration after which a lease is extended.
 EXTEND_AFTER = 1 / 3
@@ -64,7 +65,7 @@ class Lease:
         self.task = task
         self.id: str = task["lease"]["id"]
         # Decoded once, so that `task_done(item)` can find the item by identity.
-        self.payload: Any = decode_payload(task)
+        self.payload: Any = None if UNOPENED in task else decode_payload(task)
         self.report = Report()
         # Called when the work must stop, and when the cluster has ended the lease.
         self.on_interrupted: Callable[[], object] = bool
@@ -113,6 +114,8 @@ class Lease:
         """
         try:
             return await self._send(outcome)
+        except ValueUnavailable as outage:
+            return await self._send(Outcome.of_error(outage))
         except RequestRejected as error:
             detail = error.problem.get("detail", error.code)
             is_dead = error.status in UNACCEPTABLE
@@ -211,13 +214,18 @@ class Lease:
             self.stop_extending()
             with contextlib.suppress(FerryError):
                 await self._send_extension(report)
-        body = self.settlement(outcome)
+        body, self.is_held = self.encode(outcome), False
+        # The upload of a large value can outlast the lease.
+        if len(body) <= INLINE_BYTES_MAX:
+            self.stop_extending()
         try:
             settled = await self._write(outcome.action, body)
         except RequestRejected:
             if self.settled is None:
                 raise
             settled = self.settled
+        finally:
+            self.stop_extending()
         state, attempt = str(settled.get("state", "unknown")), settled.get("attempt")
         if outcome.action == "nack" and attempt == self.task["attempt"] - 1:
             return outcome, DECLINED

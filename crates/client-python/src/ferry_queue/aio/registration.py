@@ -161,7 +161,7 @@ class Registration:
         try:
             async for line in self._client.stream(server, request, SILENCE_MAX):
                 if (task := decode_assignment(line)) is not None:
-                    on_assigned(task)
+                    on_assigned(self._client.cluster.codec.decode(line, task))
         except RequestRejected as error:
             if error.code != "worker_not_found":
                 raise

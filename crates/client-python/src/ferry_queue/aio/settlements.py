@@ -11,6 +11,7 @@ from ferry_queue.aio.journal import Journal
 from ferry_queue.aio.lease import Lease
 from ferry_queue.errors import FerryError, RequestRejected
 from ferry_queue.running.outcome import Outcome
+from ferry_queue.transport.envelopes import INLINE_BYTES_MAX
 
 # Maximum size of the acks that one dequeue carries.
 CARRIED_BYTES_MAX = 256 << 10
@@ -37,6 +38,8 @@ class Settlements:
     def add(self, lease: Lease, outcome: Outcome, *, may_wait: bool = False) -> None:
         """Settles a lease. With `may_wait`, the caller must soon call `take` or `flush`."""
         has_space = self._waiting_bytes + len(outcome.result) < CARRIED_BYTES_MAX
+        # A dequeue must not wait for the store.
+        has_space &= len(outcome.result) <= INLINE_BYTES_MAX
         if may_wait and has_space and outcome.action == "ack" and not lease.must_read_report:
             item = lease.settlement(outcome, action="ack", lease=lease.id)
             self.unconfirmed[lease] = outcome

@@ -41,6 +41,8 @@ from ferry_queue.push.wsgi import WsgiHandler
 from ferry_queue.running.attempt import DEPLOY_WAIT
 from ferry_queue.running.batches import Batch
 from ferry_queue.transport.cluster import Cluster, Operation
+from ferry_queue.transport.codec import Codec
+from ferry_queue.transport.envelopes import ValueStore
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -73,6 +75,9 @@ class App:
         timeout: float = 30.0,
         module_names: bool = False,
         name: str = "",
+        sealing_keys: str | Iterable[str] | None = None,
+        store: ValueStore | None = None,
+        prefix: str | None = None,
     ) -> None:
         """Creates an application without tasks.
 
@@ -88,6 +93,10 @@ class App:
             timeout: Seconds for which a call tries to reach the cluster.
             module_names: Names each task with its module, as in `shop.tasks.welcome`.
             name: Tells it apart from other applications with this queue. By default, its tasks do.
+            sealing_keys: Keys in base64, of which the first seals all values. Default: the lines
+                of the file in `FERRY_SEALING_KEYS_FILE`.
+            store: Keeps the values above 64 KiB.
+            prefix: Gives this copy its own queues, schedules and locks. Default: `FERRY_PREFIX`.
         """
         warn_of_values({"queue": queue})
         self.queue = queue
@@ -107,8 +116,10 @@ class App:
         self._schedules: dict[str, tuple[dict[str, Any], Callable[[], Step[Any]]]] = {}
         self._hooks = Hooks()
         self._claims = Claims()
+        self._has_store = store is not None
         connect = partial(Cluster, servers, api_key=api_key, authority=authority, timeout=timeout)
-        self._producer = Producer(self.tasks, connect)
+        codec = partial(Codec, sealing_keys, store, prefix)
+        self._producer = Producer(self.tasks, lambda: connect(codec=codec()))
 
     def cron(self, when: str | Duration, **settings: Unpack[ScheduleOptions]) -> Decorator:
         """Declares a function without arguments as a task with a schedule. See `schedule`.

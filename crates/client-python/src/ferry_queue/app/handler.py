@@ -25,7 +25,7 @@ from ferry_queue.running.attempt import Attempt, current, declining, decode_payl
 from ferry_queue.running.batches import MEMBERS
 from ferry_queue.running.exceptions import format_error, members_of
 from ferry_queue.running.outcome import DECLINE_MS_MAX, Outcome, unusable_result
-from ferry_queue.transport.documents import result_of
+from ferry_queue.transport.documents import STORED, result_of
 
 if TYPE_CHECKING:
     from ferry_queue.app.app import App
@@ -49,12 +49,12 @@ class AppHandler:
                 version_of(package_of(declared))
 
     def is_async(self, task: dict[str, Any]) -> bool:
-        """Returns True for a coroutine function, unless the results of other steps must be read."""
+        """Returns True for a coroutine function, unless its input must first be fetched."""
         declared = self._declared(task)
         return (
             declared is not None
             and declared.is_async
-            and not has_inputs(task)
+            and not (has_inputs(task) or STORED in task)
             and declared.batch is None
         )
 
@@ -94,7 +94,7 @@ class AppHandler:
             return Outcome("batch", parts=parts)
         try:
             converter = self._find(task).signature().result
-            return Outcome.of_result(converter.dump(result))
+            return Outcome.of_result(converter.dump(result), self._app._has_store)
         except BaseException as error:
             return Outcome.of_error(unusable_result(error), retry=False)
 
@@ -107,6 +107,7 @@ class AppHandler:
             # A delay in a group may be meant for one item. Only single calls can tell.
             return Outcome.failed(describe(error))
         is_retried = outcome.action == "nack" and not outcome.fields["dead"]
+        is_retried &= "decline_ms" not in outcome.fields
         if is_retried and self._deploy_wait and attempt is not None and attempt.is_declined:
             outcome.fields["decline_ms"] = self._decline_ms()
         elif is_retried and "delay_ms" not in outcome.fields and self._declared(task):
@@ -119,6 +120,8 @@ class AppHandler:
     def _bind(
         self, attempt: Attempt, task: dict[str, Any], declared: TaskFunction[Any, Any]
     ) -> Context:
+        if STORED in task:
+            self._app._producer.cluster.codec.complete(task)
         context, (args, kwargs) = Context(attempt, task), self._arguments(task, declared)
         if MEMBERS in attempt.task and not has_inputs(task):
             # The function may change its items and then fail, after which each job runs again.

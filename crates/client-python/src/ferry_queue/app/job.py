@@ -129,7 +129,8 @@ class Job(Enqueued, Generic[R]):
                 return
             with contextlib.closing(follow(self._producer.cluster, updates.request)) as lines:
                 while not updates.has_ended:
-                    if update := updates.of_line(next(lines)):
+                    opening = updates.of_line(next(lines), self._producer)
+                    if update := self._producer.run(opening):
                         yield update
 
     def awatch(self, after: str | int | None = None) -> AsyncUpdates[R]:
@@ -147,7 +148,8 @@ class Job(Enqueued, Generic[R]):
             lines = streams.follow(self._producer.client(), updates.request)
             async with contextlib.aclosing(lines):
                 while not updates.has_ended:
-                    if update := updates.of_line(await anext(lines)):
+                    opening = updates.of_line(await anext(lines), self._producer)
+                    if update := await self._producer.arun(opening):
                         yield update
 
     def cancel(self) -> bool:
@@ -207,7 +209,8 @@ class Job(Enqueued, Generic[R]):
         return result
 
     def _status(self) -> Operation[JobStatus[R]]:
-        return self._status_of((yield from self._producer.document(self.id)))
+        document = yield from self._producer.document(self.id)
+        return self._status_of((yield from self._producer.fetch(document)))
 
     def _status_of(self, document: dict[str, Any]) -> JobStatus[R]:
         has_succeeded, (args, kwargs) = document["state"] == "succeeded", arguments_in(document)

@@ -197,10 +197,9 @@ class Jobs:
         return await self._producer.arun(self._change("delete"))
 
     def _list(self, limit: int) -> Operation[builtins.list[JobStatus[Any]]]:
-        return [
-            Job(self._producer, it["id"])._status_of(it)
-            for it in (yield from self._documents(limit))
-        ]
+        for document in (found := (yield from self._documents(limit))):
+            yield from self._producer.fetch(document)
+        return [Job(self._producer, it["id"])._status_of(it) for it in found]
 
     def _first(self) -> Operation[Job[Any] | None]:
         found = yield from self._documents(1)

@@ -8,6 +8,7 @@ import math
 import re
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from ferry_queue.aio.client import Client
@@ -21,7 +22,8 @@ from ferry_queue.running import tracing
 from ferry_queue.transport.attempt import Request
 from ferry_queue.transport.batches import NewTask, enqueue_all
 from ferry_queue.transport.cluster import Cluster, Operation
-from ferry_queue.transport.documents import FINITE, check_json, encode_strictly
+from ferry_queue.transport.codec import LARGE_VALUES
+from ferry_queue.transport.documents import FINITE, STORED, check_json, encode_strictly
 
 if TYPE_CHECKING:
     from ferry_queue.app.steps import Plan, Step
@@ -137,6 +139,12 @@ class Producer:
         document: dict[str, Any] = answer.document
         return document
 
+    def fetch(self, document: dict[str, Any], *fields: str) -> Operation[dict[str, Any]]:
+        """Returns a document with the values that the store has: of some fields, or of all."""
+        if STORED in document:
+            yield partial(self.cluster.codec.complete, document, fields or LARGE_VALUES)
+        return document
+
     def wait(self, task_id: str, timeout: Duration | None) -> Operation[dict[str, Any]]:
         """Returns the document of a task once it has finished, or that of a step that stalls it."""
         clock = Clock(timeout, f"job {task_id}")
@@ -150,7 +158,7 @@ class Producer:
                     raise
                 document, seconds = (yield from self.document(task_id)), 0
             if is_finished(document):
-                return document
+                return (yield from self.fetch(document, "result"))
             step = (yield from self.document(dead)) if (dead := document.get("stalled_by")) else {}
             if step.get("state") == "dead":
                 return step

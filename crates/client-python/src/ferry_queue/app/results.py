@@ -17,7 +17,7 @@ def read_pages(cluster: Cluster, *path: str) -> Iterator[dict[str, Any]]:
     query: dict[str, Any] = {"limit": PAGE_ITEMS}
     while True:
         page = cluster.send(Request.read(*path, "results", query=query)).document
-        yield from page["results"]
+        yield from map(cluster.codec.complete, page["results"])
         if not page.get("next_page_token"):
             return
         query["page_token"] = page["next_page_token"]

@@ -13,7 +13,8 @@ from ferry_queue.app.options import check_values
 from ferry_queue.options import timestamp
 from ferry_queue.relay.rows import OutboxRow
 from ferry_queue.running import tracing
-from ferry_queue.transport.documents import depth
+from ferry_queue.transport.attempt import Request
+from ferry_queue.transport.documents import depth, encode
 
 if TYPE_CHECKING:
     from ferry_queue.app.steps import Plan, Step
@@ -45,8 +46,14 @@ def row_of(plan: Plan, is_workflow: bool) -> OutboxRow:
     row_id, first = str(uuid.uuid4()), plan.steps[0]
     fields = partial(fields_of, row_id, datetime.now(timezone.utc))
     body = plan.encode(fields) if is_workflow else first.encode(**fields(first))
+    codec, request = first.task.app._producer.cluster.codec, Request("POST", "", body)
+    codec.encode(request)
+    document = json.loads(body := request.content)
+    for step, task in zip(plan.steps, document.get("tasks", [document]), strict=True):
+        check_size(f"the arguments of {step.task.name}", encode(task["payload"]), PAYLOAD_BYTES_MAX)
+    if handler := is_workflow and document.get("on_failure"):
+        check_size("the call in on_failure", handler["payload_json"], FAILURE_PAYLOAD_BYTES_MAX)
     check_size("a row", body, BODY_BYTES_MAX)
-    document = json.loads(body)
     if depth(document) > DEPTH_MAX:
         raise ValueError(f"a row has at most {DEPTH_MAX} levels of nesting")
     if is_workflow:
@@ -56,7 +63,7 @@ def row_of(plan: Plan, is_workflow: bool) -> OutboxRow:
     with tracing.sending(plan.name, first.task.queue, len(plan.steps) * is_workflow) as send:
         return {
             "id": row_id,
-            "queue": None if is_workflow else first.task.queue,
+            "queue": None if is_workflow else codec.prefix + first.task.queue,
             "body": body.decode(),
             "traceparent": send.headers.get("traceparent"),
         }
@@ -77,8 +84,6 @@ def check(plan: Plan) -> None:
     if len(plan.steps) > STEPS_MAX:
         raise ValueError(f"a workflow has at most {STEPS_MAX:,} steps, not {len(plan.steps):,}")
     check_size("the name", plan.name)
-    if handler := plan.options.get("on_failure"):
-        check_size("the call in on_failure", handler["payload_json"], FAILURE_PAYLOAD_BYTES_MAX)
     for step in plan.steps:
         check_step(step)
 
@@ -87,7 +92,6 @@ def check_step(step: Step[Any]) -> None:
     """See `check`."""
     settings, fields = step.task.settings, step.task.fields
     check_values(settings)
-    check_size(f"the arguments of {step.task.name}", step._payload, PAYLOAD_BYTES_MAX)
     if "run_at" in fields and fields.get("delay_ms"):
         raise ValueError("`delay` and `run_at` exclude each other")
     if "run_at" in fields:

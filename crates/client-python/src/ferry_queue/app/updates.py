@@ -7,9 +7,11 @@ import dataclasses
 from collections.abc import AsyncGenerator, Callable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
+from ferry_queue.app.producer import Producer
 from ferry_queue.errors import FerryError, JobNotFound
 from ferry_queue.transport.attempt import Request
-from ferry_queue.transport.documents import decode
+from ferry_queue.transport.cluster import Operation
+from ferry_queue.transport.documents import check_opened, decode
 
 if TYPE_CHECKING:
     from ferry_queue.app.job import JobStatus
@@ -76,12 +78,16 @@ class Updates(Generic[R]):
         """Returns the request for the rest."""
         return Request.read("tasks", self._job, "watch", query={"after": self.last_id})
 
-    def of_line(self, line: bytes) -> JobUpdate[R] | None:
+    def of_line(self, line: bytes, producer: Producer) -> Operation[JobUpdate[R] | None]:
         """Returns the update that a line completes."""
         name, _, value = line.partition(b":")
         if name == b"id":
             self._next_id = value.strip().decode()
-        return self.of_event(self._next_id, decode(value)) if name == b"data" else None
+        if name != b"data":
+            return None
+        check_opened(event := producer.cluster.codec.decode(value, decode(value)))
+        yield from producer.fetch(event.get("task", {}))
+        return self.of_event(self._next_id, event)
 
     def of_event(self, event_id: str, event: dict[str, Any]) -> JobUpdate[R] | None:
         """Returns None for the events of later releases."""

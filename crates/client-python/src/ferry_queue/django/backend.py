@@ -126,7 +126,8 @@ class FerryBackend(BaseTaskBackend):
     def _read(self, result_id: str) -> Operation[tuple[Document, list[Document]]]:
         """Returns the document and the history of a job."""
         try:
-            document = yield from self.configuration.app._producer.document(str(result_id))
+            producer = self.configuration.app._producer
+            document = yield from producer.fetch((yield from producer.document(str(result_id))))
             if not document["attempt"]:
                 return document, []
             answer = yield Request.read("tasks", document["id"], "history")

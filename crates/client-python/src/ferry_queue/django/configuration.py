@@ -14,6 +14,7 @@ from ferry_queue.app.steps import safe_name
 from ferry_queue.django.documents import options_of
 from ferry_queue.django.execution import function_for
 from ferry_queue.django.framework import Task, normalize_json
+from ferry_queue.transport.envelopes import ValueStore
 
 # Options that a Django task has attributes for, or that cannot be the same for all of its jobs.
 PER_CALL = {"queue", "priority", "delay", "run_at", "idempotency_key"}
@@ -30,6 +31,9 @@ class BackendOptions(TypedDict, total=False):
     include: Sequence[str]
     defaults: Options
     name: str
+    sealing_keys: str | Sequence[str]
+    store: ValueStore
+    prefix: str
     tasks: dict[str, Options]
     """Options by the module path of a task."""
     queues: dict[str, QueueOptions]

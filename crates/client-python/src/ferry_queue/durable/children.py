@@ -39,7 +39,7 @@ async def call(
     replay: Replay, step: Step, children: Sequence[Child], digests: Sequence[str]
 ) -> list[Any]:
     """Takes a `call`."""
-    history = replay.history
+    history, digests = replay.history, list(map(replay.identities.blind, digests))
     if history.payloads and not any(isinstance(it, Batch) for it in children[:1]):
         digests = recorded_digests(replay, step, children, digests)
     places = replay.identities.place(step.id, digests)
@@ -70,12 +70,12 @@ def recorded_digests(
     replay: Replay, step: Step, children: Sequence[Child], digests: Sequence[str]
 ) -> list[str]:
     """Compares the arguments themselves, if their serializer adds something like a nonce."""
-    payloads, found = replay.history.payloads, list(digests)
+    payloads, found, blind = replay.history.payloads, list(digests), replay.identities.blind
     known = [it for _, it in replay.history.children[step.id].values() if it and it in payloads]
     for at, child in enumerate(children):
         name, load = f"{child.task.name}\n", partial(replay.load, partial(arguments_in, child))
         own = load(json.loads(child._payload))
-        alike = (it for it in known if digest_of(payloads[it], name) == it)
+        alike = (it for it in known if blind(digest_of(payloads[it], name)) == it)
         if digest := next((it for it in alike if load(payloads[it]) == own), None):
             found[at] = known.pop(known.index(digest))
     return found

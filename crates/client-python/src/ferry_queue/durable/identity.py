@@ -47,6 +47,8 @@ class Identities:
         # The prefixes of all maps so far, with True for those that have ended.
         self.maps: dict[str, bool] = {}
         self.code = code
+        # Hides the digests and the names of branches of a sealed job.
+        self.blind: Callable[[str], str] = str
         self._history = history
         self._job = job
         self._lowest: dict[tuple[str, str], int] = {}

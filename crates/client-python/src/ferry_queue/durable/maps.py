@@ -53,7 +53,7 @@ class Map:
             replay.scheduler.lanes |= self._lanes
             if scope.lane and keys:
                 scope.lane.load += 1
-        self._branches = [f"{self._prefix}{it}/" for it in keys]
+        self._branches = [f"{self._prefix}{replay.identities.blind(it)}/" for it in keys]
 
     def in_threads(self) -> list[Any]:
         """Returns the results of all branches, or raises the first error."""

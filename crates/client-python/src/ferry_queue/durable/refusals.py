@@ -3,7 +3,14 @@
 from __future__ import annotations
 
 from ferry_queue.durable.scheduler import Scheduler
-from ferry_queue.errors import FerryError, LeaseLost, NonRetryableError, Snooze
+from ferry_queue.errors import (
+    FerryError,
+    LeaseLost,
+    NonRetryableError,
+    Snooze,
+    ValueDamaged,
+    ValueUnavailable,
+)
 from ferry_queue.running.attempt import Attempt
 
 NEVER_ACCEPTED = ("precondition_failed", "invalid_argument", "malformed_json", "body_too_large")
@@ -20,6 +27,8 @@ def refused(scheduler: Scheduler, attempt: Attempt, error: FerryError) -> None:
         scheduler.end(Snooze(0))
     elif isinstance(error, LeaseLost):
         scheduler.end(LeaseRefused(0))
+    elif isinstance(error, (ValueUnavailable, ValueDamaged)):
+        scheduler.end(error)
     else:
         code = getattr(error, "code", "")
         # Another worker may have the permission, or this one may get it.

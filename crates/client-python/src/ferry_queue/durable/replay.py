@@ -27,6 +27,7 @@ from ferry_queue.durable.writer import Writer
 from ferry_queue.errors import FerryError, NonRetryableError, Snooze
 from ferry_queue.running.attempt import Attempt
 from ferry_queue.transport.cluster import Operation
+from ferry_queue.transport.codec import KEY
 
 T = TypeVar("T")
 # A function of `runs`, `waits` or `children`. It takes the pass, the step and its own arguments.
@@ -60,6 +61,8 @@ class Replay:
         self.history = History()
         code = partial(version_of, package_of(declared))
         self.identities = Identities(self.history, attempt.task["id"], code)
+        if KEY in attempt.task:
+            self.identities.blind = declared.app._producer.cluster.codec.blinder(attempt.task)
         self.scheduler = Scheduler(self.identities, coroutines, store.clock, self._may_stay)
         self.lock = self.scheduler.lock
         self.writer = Writer(store, partial(refused, self.scheduler, attempt), self._note_code)
@@ -325,6 +328,7 @@ class Replay:
         if scope.path:
             self.check_name(name := scope.prefix + name, "; give the map a shorter key")
         digest = text and (self.identities.digest(name, text) if method == "run" else text)
+        digest = digest and self.identities.blind(digest)
         step = Step(
             self.identities.claim(method, name, digest, scope.prefix), digest, scope, caller
         )

@@ -22,7 +22,7 @@ from ferry_queue.durable.waits import until_over
 from ferry_queue.errors import NonRetryableError, RetryAfter, RunFailed, Snooze
 from ferry_queue.options import Retry
 from ferry_queue.running.exceptions import members_of, message_of
-from ferry_queue.running.outcome import DECLINE_MS_MAX, RESULT_BYTES_MAX
+from ferry_queue.running.outcome import DECLINE_MS_MAX, check_size
 from ferry_queue.transport.documents import encode_strictly
 from ferry_queue.values.conversion import Converter
 
@@ -161,8 +161,7 @@ def converted(
     try:
         result = {JOB: result.id} if isinstance(result, Enqueued) else result
         value = encode_strictly(dumped := work.converter.dump(result))
-        if len(value) > RESULT_BYTES_MAX:
-            raise ValueError(f"it has {len(value):,} bytes as JSON, and the limit is 1 MiB")
+        check_size(value, replay.declared.app._has_store)
         result = loaded(replay, work, dumped if type(dumped) in SCALARS else json.loads(value))
     except Exception as error:
         reason = f"the result of the step {step.id.name} cannot be stored: {message_of(error)}"

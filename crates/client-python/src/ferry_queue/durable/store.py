@@ -15,13 +15,13 @@ from ferry_queue import threads
 from ferry_queue.aio.client import Client
 from ferry_queue.durable.records import NewRecord, RecordList, StepId, unix_ms
 from ferry_queue.durable.sums import Batch
-from ferry_queue.errors import FerryError, LeaseLost, RequestRejected
+from ferry_queue.errors import FerryError, LeaseLost, RequestRejected, ValueUnavailable
 from ferry_queue.running import tracing
 from ferry_queue.running.attempt import Attempt
 from ferry_queue.transport.attempt import Answer, Request, api_path
 from ferry_queue.transport.batches import TASKS_MAX, NewTask, batches
 from ferry_queue.transport.cluster import Cluster, Operation, drive
-from ferry_queue.transport.documents import encode
+from ferry_queue.transport.documents import STORED, UNOPENED, encode
 
 T = TypeVar("T")
 # Stores some records once, however often it is called.
@@ -144,6 +144,9 @@ class ClusterStore:
         request = Request.read("leases", self._lease, "records", query=query)
         found = yield from self._repeat(request)
         records, may_stay = found["records"], found.get("may_stay", False)
+        for record in records:
+            if STORED in record or UNOPENED in record:
+                yield partial(self._producer.cluster.codec.complete, record)
         return RecordList(records, unix_ms(found["now"]), found.get("next", len(records)), may_stay)
 
     def append(self, records: Sequence[NewRecord]) -> Append:
@@ -235,7 +238,7 @@ class ClusterStore:
                 if isinstance(error, RequestRejected):
                     if error.code not in passing or self._attempt.is_interrupted:
                         raise
-                elif self._attempt.is_lost:
+                elif self._attempt.is_lost or isinstance(error, ValueUnavailable):
                     raise
             yield RETRY_DELAY
 

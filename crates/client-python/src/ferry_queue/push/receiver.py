@@ -23,6 +23,8 @@ from ferry_queue.running.live import Live
 from ferry_queue.running.outcome import Outcome
 from ferry_queue.running.threads import ThreadRunner
 from ferry_queue.threads import BackgroundLoop
+from ferry_queue.transport.attempt import Request
+from ferry_queue.transport.documents import ENVELOPE
 
 # `ferry push` declines the task, so that its attempt does not count.
 STOPPED = Refusal(503, "the server has stopped the request before its task ended").response
@@ -51,9 +53,9 @@ class PushedLease(Lease):
 
     async def _send(self, outcome: Outcome) -> tuple[Outcome, str]:
         if not isinstance(outcome.error, LeaseRefused):
-            return outcome, self._answer(outcome)
+            return outcome, await self._answer(outcome)
         # A release would repeat the step without end if the clusters differ.
-        self._answer(Outcome.failed(REFUSED))
+        await self._answer(Outcome.failed(REFUSED))
         # The job may have been cancelled, so listeners must not hear of a failure or a death.
         self.loss = f"cannot go on: {REFUSED}"
         log.warning("task %s %s", title(self), self.loss)
@@ -62,10 +64,12 @@ class PushedLease(Lease):
     def _last_output(self, live: Live, outcome: Outcome) -> dict[str, Any]:
         return live.fields("failed" * (outcome.action == "nack"))
 
-    def _answer(self, outcome: Outcome) -> str:
+    async def _answer(self, outcome: Outcome) -> str:
         """Sets the response, and returns the state that it should give the task."""
         report = self.report.fields() if outcome.is_wait else {}
-        self.response = Response(200, self.settlement(outcome, **report), outcome.action)
+        request = Request("POST", "/v1/leases/", self.settlement(outcome, **report))
+        await self._client.encode(request)
+        self.response = Response(200, request.content, outcome.action)
         self.has_ended.set()
         if outcome.action != "nack":
             return "succeeded" if outcome.action == "ack" else "scheduled"
@@ -103,7 +107,9 @@ class Receiver:
 
     def start(self, task: dict[str, Any]) -> PushedLease:
         """Starts an attempt. As in a worker, it sees no context variables of a request."""
-        lease = PushedLease(self._client, task)
+        lease = PushedLease(
+            self._client, self._client.cluster.codec.decode(ENVELOPE.encode(), task)
+        )
         contextvars.Context().run(self._slots.accept, lease)
         return lease
 

@@ -11,9 +11,10 @@ from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import Any, Protocol
 
+from ferry_queue.errors import FerryError
 from ferry_queue.running.outcome import Outcome
 from ferry_queue.running.report import Report
-from ferry_queue.transport.documents import UNREADABLE, UNREADABLE_REASON
+from ferry_queue.transport.documents import UNREADABLE, UNREADABLE_REASON, check_opened
 
 # The default time for which a task that a worker declines uses no attempts, in seconds.
 DEPLOY_WAIT = 3600.0
@@ -146,6 +147,7 @@ class Runner(Protocol):
 
 def decode_payload(task: dict[str, Any]) -> Any:
     """Returns the payload of a task: a JSON value, bytes or `UNREADABLE`."""
+    check_opened(task)
     if "payload_base64" in task:
         return base64.b64decode(task["payload_base64"])
     return task.get("payload")
@@ -153,6 +155,10 @@ def decode_payload(task: dict[str, Any]) -> Any:
 
 def unreadable_outcome(task: dict[str, Any]) -> Outcome | None:
     """Returns the outcome of a task whose payload Python cannot decode, or else None."""
+    try:
+        check_opened(task)
+    except FerryError as error:
+        return Outcome.of_error(error)
     if task.get("payload") is not UNREADABLE:
         return None
     return Outcome.failed(f"cannot read the payload: {UNREADABLE_REASON}", dead=True)

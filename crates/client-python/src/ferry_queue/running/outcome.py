@@ -7,11 +7,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from ferry_queue.errors import NonRetryableError, RetryAfter, Snooze
+from ferry_queue.errors import NonRetryableError, RetryAfter, Snooze, ValueUnavailable
 from ferry_queue.running.exceptions import format_error, hide_own_frames, members_of, message_of
 from ferry_queue.transport.documents import encode_strictly, repair
 
-RESULT_BYTES_MAX = 1 << 20
 # Stands for no limit: ten years.
 DECLINE_MS_MAX = 3_650 * 86_400_000
 
@@ -49,12 +48,11 @@ class Outcome:
         return cls(sent["action"], sent["fields"], result, None, sketch, parts, decline_ms)
 
     @classmethod
-    def of_result(cls, result: Any) -> Outcome:
+    def of_result(cls, result: Any, has_store: bool = False) -> Outcome:
         """Returns an ack. If the result cannot be stored, the task is dead instead."""
         try:
             encoded = b"" if result is None else encode_strictly(result)
-            if len(encoded) > RESULT_BYTES_MAX:
-                raise ValueError(f"it has {len(encoded):,} bytes as JSON, and the limit is 1 MiB")
+            check_size(encoded, has_store)
         except BaseException as error:
             return cls.of_error(unusable_result(error), retry=False)
         return cls("ack", result=encoded)
@@ -83,6 +81,9 @@ class Outcome:
                     min(max(vars(error)["seconds"], 0) * 1000, DECLINE_MS_MAX)
                 )
             return cls("nack", fields, error=cause)
+        if any(issubclass(type(it), ValueUnavailable) for it in members):
+            fields = {"error": describe(error), "dead": False, "decline_ms": DECLINE_MS_MAX}
+            return cls("nack", fields, error=error)
         is_final = not retry or any(issubclass(type(it), NonRetryableError) for it in members)
         return cls("nack", {"error": describe(error), "dead": is_final}, error=error)
 
@@ -105,6 +106,12 @@ class Outcome:
     def unstarted(cls) -> Outcome:
         """Returns a task to its queue. Unlike a release, this restores its rate limits."""
         return cls("nack", {"decline_ms": DECLINE_MS_MAX, "delay_ms": 0})
+
+
+def check_size(result: bytes, has_store: bool) -> None:
+    """Raises ValueError for the JSON of a result that is too large."""
+    if len(result) > (limit := 256 if has_store else 1) << 20:
+        raise ValueError(f"it has {len(result):,} bytes as JSON, and the limit is {limit} MiB")
 
 
 def unusable_result(error: BaseException) -> Exception:

@@ -28,7 +28,7 @@ KILL_AFTER = 2.0
 EXIT_TIME = 5.0
 # Seconds until another child is started after one has failed to start.
 RESTART_DELAY = 1.0
-LINE_BYTES_MAX = 16 << 20
+LINE_BYTES_MAX = 2 << 30
 
 log = logging.getLogger("ferry_queue.worker")
 

@@ -1,7 +1,7 @@
 """Records what an application enqueues, and runs it inline.
 
-It converts arguments and results as a worker does, and passes results on. It knows none of the
-cluster's rules: no delays, retries, priorities, keys or limits.
+It converts arguments and results as a worker does, and passes results on. Of the cluster's rules,
+it knows only retries: no delays, priorities, keys or limits.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import contextvars
 import json
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
-from datetime import datetime, timezone
+from datetime import datetime, timedelta, timezone
 from functools import partial
 from typing import Any
 
@@ -31,6 +31,7 @@ from ferry_queue.testing.recorder import Recorder
 # More jobs in one `run` are taken for a task that enqueues itself forever.
 JOBS_MAX = 100_000
 UNFINISHED = ("ready", "scheduled", "blocked")
+BACKOFF = {"initial_ms": 1_000, "multiplier": 2.0, "max_ms": 3_600_000}
 
 
 class RaisingHandler(AppHandler):
@@ -51,8 +52,9 @@ class RaisingHandler(AppHandler):
 class Captured(list[Step[Any]]):
     """The steps that were enqueued, in order. Each has a `task`, `args` and `kwargs`."""
 
-    def __init__(self, app: App) -> None:
+    def __init__(self, app: App, retries: bool = False) -> None:
         self._app = app
+        self._retries = retries
         self._handler = RaisingHandler(app)
         self._tasks: dict[str, dict[str, Any]] = {}
         self._waiting: deque[dict[str, Any]] = deque()
@@ -66,6 +68,11 @@ class Captured(list[Step[Any]]):
         # The ids of the steps of workflows.
         self._refs: dict[tuple[str | None, str], str] = {}
         self._signal_keys: dict[str, str] = {}
+
+    @property
+    def elapsed(self) -> timedelta:
+        """The time that `run` has skipped."""
+        return timedelta(milliseconds=self._memory.now)
 
     def run(self, *, timeouts: bool = True) -> None:
         """Runs the jobs that have not run yet, and those that they enqueue, in order.
@@ -195,7 +202,10 @@ class Captured(list[Step[Any]]):
     def _run(self, task: dict[str, Any]) -> None:
         attempt = Attempt(task, Report())
         context = context_of(attempt, contextvars.copy_context())
-        task.update(attempt=1, last_attempt=True, state="dead")
+        number, policy = task.get("failures", 0) + 1, policy_of(self._app, task)
+        is_last = not self._retries or number == policy["max_attempts"]
+        task.update(attempt=number, last_attempt=is_last, state="dead")
+        outcome, token = None, task["lease"]["token"]
         try:
             outcome = call(self._handler, attempt, context)
             if not isinstance(outcome, Outcome):
@@ -203,11 +213,15 @@ class Captured(list[Step[Any]]):
             if outcome.error is not None:
                 raise outcome.error
         except BaseException as error:
+            # A failed assertion is meant for the test.
+            is_ordinary = isinstance(error, Exception) and not isinstance(error, AssertionError)
+            if self._retries and is_ordinary and not isinstance(outcome, Outcome):
+                end = context.run(AppHandler.failed, self._handler, task, error)
+                if end.action == "release" or not (is_last or end.fields["dead"]):
+                    return self._retry(task, end, backoff_ms(policy, number))
             task["last_error"] = format_error(error)
             self._add_failure_tasks(task)
             self._end(task)
-            # A failed assertion is meant for the test.
-            is_ordinary = isinstance(error, Exception) and not isinstance(error, AssertionError)
             if "parent" in task and is_ordinary:
                 return
             raise
@@ -215,8 +229,7 @@ class Captured(list[Step[Any]]):
             task.update(attempt.report.fields())
             if live := attempt.report.live:
                 task.setdefault("output", []).extend(
-                    chunk_of(task["lease"]["token"], value, origin)
-                    for value, _, origin in live.chunks
+                    chunk_of(number, token, value, origin) for value, _, origin in live.chunks
                 )
         if task.get("records") and (outcome.action == "ack" or "start_over" in outcome.fields):
             self._cancel_children(task, only_dead=True)
@@ -227,6 +240,14 @@ class Captured(list[Step[Any]]):
             task.update(state="succeeded", result=json.loads(outcome.result or b"null"))
             self._end(task)
 
+    def _retry(self, task: dict[str, Any], end: Outcome, backoff: int) -> None:
+        """Lets a job that has failed or snoozed wait for the capture's clock."""
+        if end.action == "nack":
+            task.update(failures=task["attempt"], last_error=end.fields["error"])
+        task["lease"]["token"] += len(self._tasks)
+        self._held.setdefault(task["id"], [])
+        self._memory.delay(task, end.fields.get("delay_ms", backoff))
+
     def _end(self, task: dict[str, Any]) -> None:
         self._memory.ended(task)
         self._waiting.extend(self._held.pop(task["id"], ()))
@@ -234,13 +255,14 @@ class Captured(list[Step[Any]]):
 
 @contextlib.contextmanager
 def capture(
-    app: App, *, stand_ins: Mapping[str, Callable[..., Any]] | None = None
+    app: App, *, stand_ins: Mapping[str, Callable[..., Any]] | None = None, retries: bool = False
 ) -> Iterator[Captured]:
     """Records what any thread enqueues during the block, instead of sending it to a cluster.
 
-    `stand_ins` has functions that run in place of tasks, such as those of another language.
+    `stand_ins` has functions that run in place of tasks, such as those of another language. With
+    `retries`, a failed job runs again as on a node, and only its last error reaches the test.
     """
-    captured = Captured(app)
+    captured = Captured(app, retries)
     for name, function in (stand_ins or {}).items():
         captured._handler.stand_ins[name] = TaskFunction(app, function, name, {})
     real, app._producer = app._producer, Recorder(app, captured)
@@ -262,7 +284,24 @@ def wait_for(awaitable: Any) -> Any:
         return thread.submit(asyncio.run, complete()).result()
 
 
-def chunk_of(token: int, value: Any, origin: dict[str, Any]) -> dict[str, Any]:
+def chunk_of(attempt: int, token: int, value: Any, origin: dict[str, Any]) -> dict[str, Any]:
     """Returns a chunk as a node sends it, without its number."""
     try_id = f"{token}.{origin.get('failed_tries', 0)}"
-    return {"attempt": 1, "token": token, "part": "", "try_id": try_id, "value": value} | origin
+    chunk = {"attempt": attempt, "token": token, "part": "", "try_id": try_id, "value": value}
+    return chunk | origin
+
+
+def policy_of(app: App, task: dict[str, Any]) -> dict[str, Any]:
+    """Returns `max_attempts` and the backoff: those of the job, of its queue, or of all queues."""
+    queue = app._queues.get(task["queue"], {})
+    attempts = 25 if "failed" in task else (queue | task).get("max_attempts", 25)
+    return {**BACKOFF, **(queue | task).get("retry", {}), "max_attempts": attempts}
+
+
+def backoff_ms(policy: dict[str, Any], attempt: int) -> int:
+    """Returns the delay after an attempt, without jitter."""
+    with contextlib.suppress(OverflowError):
+        return int(
+            min(policy["initial_ms"] * policy["multiplier"] ** (attempt - 1), policy["max_ms"])
+        )
+    return int(policy["max_ms"])

@@ -91,6 +91,12 @@ class Memory:
         self._waiting[task["id"]] = task, Wake(at, **outcome.fields.get("wake", {}))
         self._wake_if_due(task["id"])
 
+    def delay(self, task: Task, ms: int) -> None:
+        """Makes a job wait for its next attempt."""
+        task["state"] = "scheduled"
+        self._waiting[task["id"]] = task, Wake(self.now + ms)
+        self._wake_if_due(task["id"])
+
     def skip_time(self, timeouts: bool = True) -> bool:
         """Ends the next sleep, or timeout if that is allowed. Returns False if it cannot."""
         wakes = [wake for _, wake in self._waiting.values()]
@@ -116,7 +122,7 @@ class Memory:
         self.counts[job, "signal"], self.counts[job, "outcome"] = len(kept), 0
         self._parents = {child: it for child, it in self._parents.items() if it[0] is not task}
         later = datetime.fromisoformat(task["enqueued_at"]) + timedelta(milliseconds=2)
-        task.update(payload=payload, records=len(kept), enqueued_at=later.isoformat())
+        task.update(payload=payload, records=len(kept), enqueued_at=later.isoformat(), failures=0)
         task.setdefault("first_enqueued_at", task["enqueued_at"])
         task["state"] = "ready"
         self._on_ready(task)
@@ -173,7 +179,7 @@ class MemoryStore:
         return done(list(children))
 
     def revive(self, tasks: Sequence[str]) -> Operation[bool]:
-        """Revives none, because a capture retries no job."""
+        """Revives none, because nobody can retry a dead job of a capture."""
         return done(True)
 
 

@@ -15,6 +15,7 @@ from ferry_queue.relay.rows import OutboxRow
 from ferry_queue.testing.memory import done
 from ferry_queue.transport.attempt import Request
 from ferry_queue.transport.cluster import Cluster, Operation
+from ferry_queue.transport.codec import Codec
 from ferry_queue.transport.documents import FINITE, check_json, encode_strictly
 
 if TYPE_CHECKING:
@@ -25,7 +26,8 @@ class Recorder(Producer):
     """A producer that sends no requests."""
 
     def __init__(self, app: App, captured: Captured) -> None:
-        super().__init__(app.tasks, lambda: Cluster("http://captured.invalid"))
+        codec = Codec(keys=(), prefix="")
+        super().__init__(app.tasks, lambda: Cluster("http://captured.invalid", codec=codec))
         self._captured = captured
 
     def enqueue(self, step: Step[Any]) -> Operation[dict[str, Any]]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import secrets
 import threading
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any
@@ -82,6 +82,8 @@ class Request:
     maybe_written: bool = False
     # The lease of the job that has made it.
     lease: str | None = field(default_factory=running_lease.get)
+    # The prefix of its names and its key, once the codec has changed it.
+    scope: str | None = None
 
     def __post_init__(self) -> None:
         # A job can hand its unique key to a successor only if the cluster knows who asks.
@@ -171,7 +173,9 @@ class Blocked(AttemptFailed):
     """A proxy has not passed the request on, and would not do so the next time."""
 
 
-def answer_from(response: Response, request: Request) -> Answer:
+def answer_from(
+    response: Response, request: Request, opened: Callable[[bytes, Any], Any] = lambda _, it: it
+) -> Answer:
     """Returns the answer in a complete response, or raises the exception for its error."""
     status, content = response.status, response.take_body()
     try:
@@ -183,7 +187,7 @@ def answer_from(response: Response, request: Request) -> Answer:
     is_expected = request.expects in fields if request.expects else bool(fields) or status == 204
     if status >= 300 or not is_expected:
         raise error_from(status, document, response.headers.get(b"location", b""))
-    return Answer(document, index, response.headers.get(b"ferry-node"))
+    return Answer(opened(content, document), index, response.headers.get(b"ferry-node"))
 
 
 def failure_from(error: OSError) -> AttemptFailed:

@@ -30,6 +30,7 @@ from ferry_queue.transport.attempt import (
     answer_from,
     failure_from,
 )
+from ferry_queue.transport.codec import Codec
 from ferry_queue.transport.credentials import ApiKey, Authority
 from ferry_queue.transport.http import Endpoint, Response
 from ferry_queue.transport.lookout import PATIENCE, Lookout
@@ -40,8 +41,8 @@ from ferry_queue.transport.watch import LOST, Watch
 T = TypeVar("T")
 
 # An operation that is written once for blocking calls and for asyncio. It yields requests, whose
-# answers or errors it receives, and seconds to sleep.
-Operation = Generator[Request | float, Any, T]
+# answers or errors it receives, seconds to sleep, and functions that block.
+Operation = Generator[Request | float | Callable[[], object], Any, T]
 
 # Delays between rounds of retries, in seconds.
 DELAY_FIRST = 0.05
@@ -69,8 +70,10 @@ class Cluster:
         api_key: str | None = None,
         authority: str | PathLike[str] | None = None,
         timeout: float = 30.0,
+        codec: Codec | None = None,
     ) -> None:
         """`timeout` limits all attempts of a request together, in seconds."""
+        self.codec = codec or Codec()
         self.servers = Servers(servers)
         self.timeout = timeout
         self.last_failure = "no answer"
@@ -87,6 +90,7 @@ class Cluster:
 
     def send(self, request: Request, deadline: float = math.inf) -> Answer:
         """Sends a request until a node answers it."""
+        self.codec.encode(request)
         retries = Retries(self, request, deadline)
         while True:
             try:
@@ -113,11 +117,14 @@ class Cluster:
 
     def message(self, url: str, request: Request, limit: float) -> bytes:
         """Returns the bytes of an attempt with a time limit in seconds."""
+        self.codec.encode(request)
         headers = {**request.headers, "ferry-timeout-ms": str(max(int(limit * 1000), 1))}
+        if self.codec.envelopes.keys:
+            headers["ferry-sealing"] = "true"
         if self.api_key.secret:
             headers["authorization"] = f"Bearer {self.api_key.secret}"
         if request.key is not None:
-            headers["idempotency-key"] = request.key
+            headers["idempotency-key"] = f"{request.scope}{request.key}"
         if request.is_minimal:
             headers["prefer"] = "return=minimal"
         if request.content:
@@ -205,7 +212,7 @@ class Cluster:
             except OSError as error:
                 raise self.failure_at(url, error) from error
             if not self.has_new_key(response, sent):
-                return answer_from(response, request)
+                return answer_from(response, request, self.codec.decode)
 
 
 def drive(operation: Operation[T], send: Callable[..., Answer], *arguments: Any) -> T:
@@ -213,12 +220,11 @@ def drive(operation: Operation[T], send: Callable[..., Answer], *arguments: Any)
     try:
         step = next(operation)
         while True:
-            if not isinstance(step, Request):
-                time.sleep(step)
-                step = next(operation)
-                continue
             try:
-                answer = send(step, *arguments)
+                if isinstance(step, Request):
+                    answer: object = send(step, *arguments)
+                else:
+                    answer = step() if callable(step) else time.sleep(step)  # type: ignore[func-returns-value]
             except FerryError as error:
                 step = operation.throw(error)
             else:

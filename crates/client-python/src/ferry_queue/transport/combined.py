@@ -46,10 +46,13 @@ def combine(requests: Sequence[Request]) -> Request:
         is_minimal &= request.is_minimal or request.path.startswith("/v1/leases/")
         trace = b"%s," % encode(request.headers)[1:-1] if request.headers else b""
         # Paths need no escaping.
-        fields = request.path.encode(), encode(request.key), trace, request.content or b"null"
+        key = encode(f"{request.scope}{request.key}")
+        fields = request.path.encode(), key, trace, request.content or b"null"
         items.append(b'{"path":"%s","idempotency_key":%s,%s"body":%s}' % fields)
     content = b'{"writes":[%s]}' % b",".join(items)
-    return Request("POST", "/v1/writes", content, is_minimal=is_minimal, expects="results")
+    return Request(
+        "POST", "/v1/writes", content, is_minimal=is_minimal, expects="results", scope=""
+    )
 
 
 def results_in(answer: Answer) -> Iterator[Answer | AttemptFailed | RequestRejected]:
@@ -64,6 +67,8 @@ def send_together(cluster: Cluster, requests: Sequence[Request]) -> list[Answer 
     first: dict[int, Answer | Exception] = {}
     outage: Exception | None = None
     if len(requests) > 1:
+        for request in requests:
+            cluster.codec.encode(request)
         combined = combine(requests)
         try:
             first = dict(enumerate(results_in(cluster.send(combined))))

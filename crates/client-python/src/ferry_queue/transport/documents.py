@@ -6,10 +6,16 @@ import json
 import math
 from typing import Any
 
+from ferry_queue.errors import ValueDamaged, ValueUnavailable
+
 ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 # Replaces a payload or a result that Python cannot decode.
 UNREADABLE = object()
 UNREADABLE_REASON = "it contains an integer with more digits than Python accepts"
+ENVELOPE = "$ferry:value"
+# Fields that a document gets: the names of its values that are still in the store, and the reason
+# why one cannot be opened, with True if it is damaged.
+STORED, UNOPENED = "$ferry:stored", "$ferry:unopened"
 SCALARS = frozenset({int, str, bool, float, type(None)})
 # The types whose values are all JSON.
 FINITE = SCALARS - {float}
@@ -101,8 +107,16 @@ def decode(content: bytes) -> Any:
         return json.loads(content.decode(), parse_int=parse_int, object_hook=mark_unreadable)
 
 
+def check_opened(document: dict[str, Any]) -> None:
+    """Raises the reason why a value of a task or a record could not be opened."""
+    if UNOPENED in document:
+        reason, is_damaged = document[UNOPENED]
+        raise (ValueDamaged if is_damaged else ValueUnavailable)(reason)
+
+
 def result_of(task: dict[str, Any]) -> Any:
     """Returns the result in the document of a task; raises ValueError if it is unreadable."""
+    check_opened(task)
     result = task.get("result")
     if result is UNREADABLE:
         raise ValueError(f"cannot read the result of task {task['id']}: {UNREADABLE_REASON}")
