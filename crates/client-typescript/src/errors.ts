@@ -73,6 +73,12 @@ export class TaskCancelled extends TaskFailed {
 /** The job has not finished within the timeout of `result`. It goes on. */
 export class ResultTimeout extends FerryError {}
 
+/** This process lacks the key for a value, or its store is down. A job that meets this uses no attempt. */
+export class ValueUnavailable extends FerryError {}
+
+/** A sealed or stored value was changed or deleted. A job that meets this is dead. */
+export class ValueDamaged extends FerryError {}
+
 /** One reason why a value does not fit a schema. */
 export interface Issue {
   readonly message: string;
@@ -186,6 +192,8 @@ for (const [name, kind] of Object.entries({
   TaskFailed,
   TaskCancelled,
   ResultTimeout,
+  ValueUnavailable,
+  ValueDamaged,
   InvalidInput,
   NonRetryableError,
   Snooze,

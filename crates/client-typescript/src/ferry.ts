@@ -34,7 +34,8 @@ import {
 } from "./tasks/task.js";
 import { milliseconds } from "./time.js";
 import { Cluster, type ConnectionOptions } from "./transport/cluster.js";
-import { encode } from "./transport/json.js";
+import { Codec, type CodecOptions } from "./transport/codec.js";
+import { encode, STORED_BYTES_MAX, VALUE_BYTES_MAX } from "./transport/json.js";
 import type { Api } from "./transport/openapi.js";
 import { type Method, pathOf, type Sender } from "./transport/request.js";
 import { Declaration } from "./worker/declaration.js";
@@ -42,7 +43,7 @@ import { Journal } from "./worker/journal.js";
 import type { DeclareOptions, WorkerOptions } from "./worker/options.js";
 import { Worker } from "./worker/worker.js";
 
-export interface FerryOptions extends ConnectionOptions {
+export interface FerryOptions extends ConnectionOptions, CodecOptions {
   /** The queue of tasks that name no other. Default: `default`. */
   queue?: string | undefined;
   /** Options of all tasks. */
@@ -83,21 +84,33 @@ export class Ferry {
   replacement: Sender | undefined;
   /** @internal */
   readonly defaults: Options;
+  /** @internal */
+  readonly valueBytesMax: number;
+  readonly #codecOptions: CodecOptions;
+  #codec: Codec | undefined;
   #cluster: Cluster | undefined;
 
   constructor(options: FerryOptions = {}) {
-    checkNames(options, ["queue", "defaults", "servers", "apiKey", "authority", "timeout", "name"]);
-    const { queue = "default", defaults = {}, name = "", ...connection } = options;
+    checkNames(options, "queue defaults servers apiKey authority timeout name sealingKeys store prefix".split(" "));
+    const { queue = "default", defaults = {}, name = "", sealingKeys, store, prefix, ...connection } = options;
     this.queue = queue;
     this.declarations = { home: queue, queues: new Map(), schedules: new Map(), name };
     this.defaults = merged({}, defaults);
     this.connection = connection;
+    this.valueBytesMax = store ? STORED_BYTES_MAX : VALUE_BYTES_MAX;
+    this.#codecOptions = { sealingKeys, store, prefix };
   }
 
   /** @internal The environment is read at first use, so an application can change it before. */
   get cluster(): Cluster {
-    this.#cluster ??= new Cluster(this.connection);
+    this.#cluster ??= new Cluster(this.connection, this.codec);
     return this.#cluster;
+  }
+
+  /** @internal */
+  get codec(): Codec {
+    this.#codec ??= new Codec(this.#codecOptions);
+    return this.#codec;
   }
 
   /** @internal */

@@ -18,6 +18,8 @@ export {
   Snooze,
   TaskCancelled,
   TaskFailed,
+  ValueDamaged,
+  ValueUnavailable,
 } from "./errors.js";
 export { Ferry, type FerryOptions } from "./ferry.js";
 export type { Handler } from "./serve/handler.js";
@@ -55,6 +57,7 @@ export type {
 } from "./tasks/task.js";
 export type { Chunk, JobUpdate, StepStatus, WatchOptions } from "./tasks/updates.js";
 export type { Duration } from "./time.js";
+export type { ValueStore } from "./transport/envelopes.js";
 export type { Api } from "./transport/openapi.js";
 export type { JobEvent, JobEventName, Logger } from "./worker/journal.js";
 export type { DeclareOptions, WorkerOptions } from "./worker/options.js";

@@ -6,7 +6,8 @@ import { RequestRejected } from "./errors.js";
 import type { Ferry } from "./ferry.js";
 import type { HandlerContext } from "./tasks/context.js";
 import { failureTypeOf, withFailureHandlers } from "./tasks/definitions.js";
-import { ofResult } from "./tasks/outcome.js";
+import { checkNames } from "./tasks/options.js";
+import { type Outcome, ofResult } from "./tasks/outcome.js";
 import { callOf, inputOf } from "./tasks/payload.js";
 import type { Declaration } from "./tasks/task.js";
 import { decode, encode } from "./transport/json.js";
@@ -26,12 +27,22 @@ export interface CapturedJob {
   fields: Api["NewTask"];
 }
 
-/** Makes an application record its jobs and send nothing, until `close` is called. */
-export function capture(ferry: Ferry): Capture {
-  return new Capture(ferry);
+export interface CaptureOptions {
+  /** Runs a failed or snoozed job again as a node does, without jitter. Only its last error reaches the test. */
+  retries?: boolean | undefined;
 }
 
-/** The jobs of a test. It knows no delays, retries, priorities, unique keys or limits. */
+const ATTEMPTS_DEFAULT = 25;
+// More retries are taken for a job that fails for ever.
+const RETRIES_MAX = 10_000;
+
+/** Makes an application record its jobs and send nothing, until `close` is called. */
+export function capture(ferry: Ferry, options: CaptureOptions = {}): Capture {
+  checkNames(options, ["retries"]);
+  return new Capture(ferry, options.retries ?? false);
+}
+
+/** The jobs of a test. It knows no delays, priorities, unique keys or limits. */
 export class Capture {
   /** All jobs, in the order of their enqueue. */
   readonly jobs: CapturedJob[] = [];
@@ -41,17 +52,27 @@ export class Capture {
   readonly #signalKeys = new Map<string, LeasedTask>();
   readonly #outputs = new Map<string, Api["Chunk"][]>();
   readonly #workflowHandlers = new Map<unknown, Api["FailureTask"]>();
+  /** The number of failed attempts of each job that has had a retry. */
+  readonly #failures = new Map<LeasedTask, number>();
+  readonly #hasRetries: boolean;
+  #retries = 0;
 
   /** @internal */
-  constructor(ferry: Ferry) {
+  constructor(ferry: Ferry, hasRetries: boolean) {
+    this.#hasRetries = hasRetries;
     this.#ferry = ferry;
     ferry.replacement = { send: async <T>(request: Request): Promise<T> => this.#answer(request) as T };
+  }
+
+  /** The time that `run` has skipped for backoffs, snoozes, sleeps and timeouts. */
+  get elapsedMs(): number {
+    return this.#memory.elapsedMs;
   }
 
   /**
    * Runs the jobs that have not run, one at a time and in order, including those that they enqueue.
    *
-   * If a function throws, its job is dead, and the error is thrown at once; the next call runs its failure handlers.
+   * If a job is dead, the error of its function is thrown at once; the next call runs its failure handlers.
    * The error of a child goes to its parent instead. Sleeps and timeouts pass when no job can run. A job that waits for
    * a signal without a timeout stays `scheduled`.
    *
@@ -101,13 +122,18 @@ export class Capture {
   }
 
   async #runOne(task: LeasedTask, declared: ReadonlyMap<string, Declaration>): Promise<void> {
-    Object.assign(task, { state: "leased", attempt: 1, started_at: new Date().toISOString() });
-    task.last_attempt = task.max_attempts === 1;
+    const number = (this.#failures.get(task) ?? 0) + 1;
+    if (this.#failures.has(task)) task.lease.token += this.jobs.length;
+    Object.assign(task, { state: "leased", attempt: number, started_at: new Date().toISOString() });
+    task.last_attempt = number === (this.#hasRetries ? this.#policyOf(task).max_attempts : task.max_attempts);
     // Each pass gets the input as it was enqueued.
     const attempt = new Attempt(structuredClone(task), { isExtended: true, interrupt: () => {} });
+    let outcome: Outcome | undefined;
     try {
       const result = await attempt.run(this.#ferry, declared);
-      const outcome = attempt.outcome ?? ofResult(result);
+      outcome = attempt.outcome ?? ofResult(result, this.#ferry.valueBytesMax);
+      if (outcome.action === "release" && outcome.startOver) this.#failures.delete(task);
+      else if (outcome.action === "release" && !outcome.wake && this.#retry(task, outcome)) return;
       if (outcome.action === "release" && outcome.startOver)
         return this.#memory.startOver(task, decode(outcome.startOver) as Parameters<Memory["startOver"]>[1]);
       if (outcome.action === "release") return this.#memory.suspend(task, outcome.delayMs, outcome.wake);
@@ -115,7 +141,11 @@ export class Capture {
       if (outcome.result) task.result = decode(outcome.result);
       this.#memory.end(task, "succeeded");
     } catch (error) {
-      task.last_error = String(error);
+      // A failed assertion, a wrong input and a missing task are meant for the test.
+      const isOrdinary = this.#hasRetries && !outcome && !attempt.refusal && !isAssertion(error);
+      const failure = isOrdinary ? attempt.failureFor(error, declared) : undefined;
+      if (failure?.action !== "release") task.last_error = String(error);
+      if (failure && this.#retry(task, failure)) return;
       this.#memory.end(task, "dead");
       this.#addFailureTasks(task);
       if (!task.parent) throw error;
@@ -125,6 +155,29 @@ export class Capture {
       Object.assign(task, decode(attempt.withReport("{}")));
       if (!isPending(task)) task.finished_at = new Date().toISOString();
     }
+  }
+
+  /** Makes a job wait for its next attempt. Returns false if it has none. */
+  #retry(task: LeasedTask, outcome: Outcome): boolean {
+    if (!this.#hasRetries || outcome.action === "ack") return false;
+    if (outcome.action === "nack" && (outcome.dead || task.last_attempt)) return false;
+    if (++this.#retries > RETRIES_MAX)
+      throw new Error(`the jobs of a capture can have ${RETRIES_MAX} retries; does ${task.type} ever succeed?`);
+    const { initial_ms, multiplier, max_ms } = this.#policyOf(task).retry ?? {};
+    const backoffMs = Math.min(
+      (initial_ms ?? 1_000) * (multiplier ?? 2) ** (task.attempt - 1) || 0,
+      max_ms ?? 3_600_000,
+    );
+    const delayMs = outcome.delayMs ?? Math.floor(backoffMs);
+    this.#failures.set(task, outcome.action === "nack" ? task.attempt : task.attempt - 1);
+    this.#memory.suspend(task, delayMs, delayMs > 0 ? {} : undefined);
+    return true;
+  }
+
+  #policyOf(task: LeasedTask): Pick<Api["NewTask"], "max_attempts" | "retry"> {
+    const queue = this.#ferry.declarations.queues.get(task.queue);
+    const attempts = task.failed ? undefined : (task.max_attempts ?? queue?.max_attempts);
+    return { max_attempts: attempts ?? ATTEMPTS_DEFAULT, retry: task.retry ?? queue?.retry };
   }
 
   #answer({ method, path, body = "{}", waitMs, isStream, key }: Request): unknown {
@@ -195,7 +248,7 @@ export class Capture {
     }
   }
 
-  #addOutput({ id, lease: { token } }: LeasedTask, { output, output_origins }: Api["Report"]): void {
+  #addOutput({ id, attempt, lease: { token } }: LeasedTask, { output, output_origins }: Api["Report"]): void {
     const chunks = this.#outputs.get(id) ?? [];
     for (const [at, value] of output?.entries() ?? []) {
       const { part, step, occurrence, failed_tries } = output_origins?.[at] ?? {};
@@ -205,7 +258,7 @@ export class Capture {
         occurrence: occurrence ?? 0,
         try_id: `${token}.${failed_tries ?? 0}`,
       };
-      chunks.push({ number: chunks.length + 1, attempt: 1, token, ...origin, value });
+      chunks.push({ number: chunks.length + 1, attempt, token, ...origin, value });
     }
     this.#outputs.set(id, chunks);
   }
@@ -281,4 +334,9 @@ export class Capture {
   #stepsOf(workflow: string): LeasedTask[] {
     return [...this.#tasks.values()].filter((task) => task.workflow === workflow);
   }
+}
+
+/** Knows the errors of `node:assert`, Vitest and Jest. */
+function isAssertion(error: unknown): boolean {
+  return Error.isError(error) && (error.name === "AssertionError" || "matcherResult" in error);
 }

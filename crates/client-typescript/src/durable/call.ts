@@ -9,6 +9,7 @@ import { checkNames } from "../tasks/options.js";
 import { batchesOf } from "../tasks/producer.js";
 import { Group, Step } from "../tasks/steps.js";
 import { sending } from "../tasks/tracing.js";
+import { blinded } from "../transport/codec.js";
 import { encode, withField } from "../transport/json.js";
 import { digestOf } from "./digest.js";
 import { type Entry, hasFailed, RECORDS_MAX } from "./history.js";
@@ -26,7 +27,7 @@ interface Child {
   readonly step: Step<unknown>;
   /** All steps that count as this child, in a call without results. */
   readonly summed?: readonly Step<unknown>[];
-  readonly digest: string;
+  digest: string;
   /** Its position in the records. */
   position: number;
   /** True if this pass has started it. The records may not show that yet. */
@@ -44,6 +45,7 @@ export function call(
   const isSummed = options?.results === false;
   const steps = (called instanceof Group ? called.steps : [called]).map(checked);
   const children = isSummed ? [...summedBatches(steps)].map(batchOf) : steps.map(childOf);
+  for (const child of children) child.digest = blinded(pass.attempt.task, child.digest);
   const combine = (results: unknown[]): unknown =>
     isSummed ? total(results as Sums[]) : called instanceof Group ? results : results[0];
   const caller = new AsyncResource("FerryStep");

@@ -48,7 +48,7 @@ export async function fail(pass: Pass, error: unknown): Promise<void> {
     pass.outcome = failure.isRetryable ? ofError(error, () => true) : die(describe(thrown));
   }
   const outcome = pass.outcome ?? ofError(thrown, attempt.declaration?.isRetried);
-  const isDying = outcome.action === "nack" && (outcome.dead || attempt.context.isLastAttempt);
+  const isDying = outcome.action === "nack" && !outcome.declineMs && (outcome.dead || attempt.context.isLastAttempt);
   await recorder.append(ledger.again(pass.scheduler.open, isDying));
   if (pass.outcome !== RELEASED) throw thrown;
 }

@@ -2,6 +2,7 @@
 
 import { performance } from "node:perf_hooks";
 import type { RecordedRun } from "../tasks/context.js";
+import { opened, Unopened } from "../transport/codec.js";
 import type { Api } from "../transport/openapi.js";
 import { keyOf, type Method, type StepId, type TaskRecord } from "./step.js";
 
@@ -70,6 +71,8 @@ interface Details {
   digests?: string[];
   child?: number;
   type?: string;
+  /** The sealed name of an error, if that is not the name of its class. */
+  error?: string;
   message?: string;
   retryable?: boolean;
   name?: string;
@@ -280,6 +283,14 @@ export class History {
     const facts = this.steps.get(key) ?? {};
     this.steps.set(key, facts);
     return facts;
+  }
+}
+
+/** Fetches the stored values of some records. Throws if one of their values or messages cannot be opened. */
+export async function openRecords({ records }: Api["RecordList"]): Promise<void> {
+  for (const record of records) {
+    if (record.value instanceof Unopened) record.value = await record.value.open();
+    else if (record.kind === "failure") await opened(detailsOf(record).message);
   }
 }
 

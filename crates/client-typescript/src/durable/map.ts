@@ -5,6 +5,7 @@ import { RunFailed } from "../errors.js";
 import { checkInteger } from "../tasks/checks.js";
 import type { MapOptions } from "../tasks/context.js";
 import { checkNames } from "../tasks/options.js";
+import { blinded } from "../transport/codec.js";
 import { encode } from "../transport/json.js";
 import { digestOf } from "./digest.js";
 import type { Pass } from "./pass.js";
@@ -27,7 +28,7 @@ export function map<Item>(
   checkInteger("limit", limit, 1, Infinity);
   if (!isName(name)) throw new TypeError(invalidName(name));
   const all = [...items];
-  const keys = distinct(all.map((item) => textOf(name, key(item))));
+  const keys = distinct(all.map((item) => textOf(name, key(item)))).map((it) => blinded(pass.attempt.task, it));
   const prefix = `${numbered(outer.prefix + name, outer.usesOf("map", outer.prefix + name).count++)}/`;
   const fork: Fork = { outer, prefix, hasEnded: false, isAwaited: () => promise.isAwaited };
   outer.maps.push(prefix);

@@ -17,10 +17,12 @@ interface Sums {
 const STARTS_OVER_MAX = 1_000;
 
 export class Memory {
+  /** The time of the waits that have run out. Unlike the clock, it stands still while a function runs. */
+  elapsedMs = 0;
   readonly #records = new Map<Task, TaskRecord[]>();
   readonly #children = new Map<Task, Task[]>();
   readonly #parents = new Map<Task, { parent: Task; child: number; sums?: Sums }>();
-  readonly #waiting = new Map<Task, Api["Wake"] & { dueAt: number }>();
+  readonly #waiting = new Map<Task, Api["Wake"] & { dueAt: number; elapsedMs: number }>();
   #origin = performance.timeOrigin;
   #startsOver = 0;
 
@@ -92,7 +94,8 @@ export class Memory {
 
   suspend(task: Task, delayMs: number, wake: Api["Wake"] | undefined): void {
     task.state = "scheduled";
-    this.#waiting.set(task, { ...wake, dueAt: this.#now() + (wake ? delayMs || Infinity : 0) });
+    const waitMs = wake ? delayMs || Infinity : 0;
+    this.#waiting.set(task, { ...wake, dueAt: this.#now() + waitMs, elapsedMs: this.elapsedMs + waitMs });
     this.#check(task);
   }
 
@@ -115,6 +118,7 @@ export class Memory {
     const has = (kind: string, total: number | null | undefined): boolean =>
       total != null && (this.#records.get(task) ?? []).filter((record) => record.kind === kind).length >= total;
     if (wake && (wake.dueAt <= this.#now() || has("signal", wake.signals) || has("outcome", wake.outcomes))) {
+      if (wake.dueAt <= this.#now()) this.elapsedMs = Math.max(this.elapsedMs, wake.elapsedMs);
       task.state = "ready";
       this.#waiting.delete(task);
     }

@@ -8,7 +8,7 @@ import { checkValues } from "../tasks/checks.js";
 import type { Run, RunOptions, Signal, SignalOptions } from "../tasks/context.js";
 import { refuseGenerator } from "../tasks/definitions.js";
 import { checkNames, type Retry, retryFields } from "../tasks/options.js";
-import { summarize } from "../tasks/outcome.js";
+import { classOf, summarize } from "../tasks/outcome.js";
 import { callOf, inputOf, payloadOf } from "../tasks/payload.js";
 import { validate } from "../tasks/schema.js";
 import { type Duration, milliseconds } from "../time.js";
@@ -67,7 +67,7 @@ export function run<T>(
     const isForHandler =
       code === "cancelled" || (code === "time_limit" && attempt.context.isLastAttempt && attempt.task.on_failure);
     if (attempt.mayHaveStopped && !isForHandler) throw new Halt(attempt.interruption);
-    await recorder.append([recordOf("result", step, recordable(step.name, result), startedAt)]);
+    await recorder.append([recordOf("result", step, recordable(step.name, result, attempt.valueBytesMax), startedAt)]);
   };
 
   return pass.begin(scope, "run", name, (step) => {
@@ -75,7 +75,8 @@ export function run<T>(
     // The function may have given up a run while its result was on its way.
     if (failure) {
       const details = detailsOf(failure.record);
-      const replayed = { error: new RunFailed(step.name, details), isRetryable: details.retryable !== false };
+      const error = new RunFailed(step.name, { ...details, type: details.error ?? details.type });
+      const replayed = { error, isRetryable: details.retryable !== false };
       return { is: "ending", place: noted ?? failure.place, failure: replayed, records: tries + 1 };
     }
     if (ended) return { is: "ending", place: ended.place, value: ended.value, records: tries + 1 };
@@ -143,7 +144,7 @@ export function startOver(pass: Pass, _: Scope, input?: unknown): Promise<never>
   if (types.isUint8Array(input)) throw new TypeError("startOver takes JSON values, not bytes");
   const { context, declaration } = pass.attempt;
   const changes: Change[] = [];
-  const payload = payloadOf(input, false, declaration?.input && changes);
+  const payload = payloadOf(input, false, pass.attempt.valueBytesMax, declaration?.input && changes);
   const [other] = pass.scheduler.open;
   if (other) pass.warn("FERRY_UNFINISHED_BRANCH", `startOver ends the branch of the step ${other.name}`);
   pass.startOver(async () => {
@@ -165,12 +166,15 @@ async function afterFailure(
   if (cause instanceof Snooze) return { is: "ending", thrown: { error: cause }, records: 0 };
   const { name, occurrence } = step;
   const summary = summarize(cause);
+  // The type in a record stays readable, and the name of an error can come from data.
+  const type = pass.attempt.isSealing ? classOf(cause) : summary.type;
+  const details = { ...summary, type, error: type === summary.type ? undefined : summary.type };
   const tries = (pass.factsOf(step).tries ?? 0) + 1;
   let nextTry: NewRecord | undefined;
   if (tries < (retry?.attempts ?? TRIES_DEFAULT) && pass.isRetryable(cause)) {
     const ms = cause instanceof RetryAfter ? cause.delayMs : backoffMs(retry ?? {}, tries);
     const message = [...summary.message].slice(0, TRY_MESSAGE_MAX).join("");
-    nextTry = { kind: "sleep", name: RETRY, json: encode({ ms, name, occurrence, type: summary.type, message }) };
+    nextTry = { kind: "sleep", name: RETRY, json: encode({ ms, name, occurrence, type, message }) };
   }
   if (retry && nextTry) {
     if (!pass.recorder.hasRoomForTries(1, TRY_RECORDS_MAX)) throw new Halt(cause);
@@ -178,7 +182,7 @@ async function afterFailure(
     return undefined;
   }
   const isRetryable = !retry && pass.isRetryable(cause);
-  const record = recordOf("failure", step, encode(isRetryable ? summary : { ...summary, retryable: false }), startedAt);
+  const record = recordOf("failure", step, encode(isRetryable ? details : { ...details, retryable: false }), startedAt);
   const error = new RunFailed(name, summary, { cause });
   return { is: "ending", failure: { error, record, isRetryable, nextTry, hasTries: Boolean(retry) }, records: tries };
 }
@@ -202,9 +206,9 @@ function recordOf(
   return { kind, name, occurrence, json, duration_ms: startedAt && Math.round(performance.now() - startedAt) };
 }
 
-function recordable(name: string, result: unknown): string | undefined {
+function recordable(name: string, result: unknown, bytesMax: number): string | undefined {
   try {
-    return result === undefined ? undefined : encodeResult(result);
+    return result === undefined ? undefined : encodeResult(result, bytesMax);
   } catch (error) {
     throw unrecordable(`the result of ${inspect(name)}: ${summarize(error).message}`);
   }

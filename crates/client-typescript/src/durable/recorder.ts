@@ -1,13 +1,20 @@
 /** The requests of durable steps. Each is repeated with one idempotency key while the lease is extended. */
 
 import { performance } from "node:perf_hooks";
-import { FerryError, hasCode, type Interrupted, NonRetryableError, RequestRejected } from "../errors.js";
+import {
+  FerryError,
+  hasCode,
+  type Interrupted,
+  NonRetryableError,
+  RequestRejected,
+  ValueUnavailable,
+} from "../errors.js";
 import type { Declaration } from "../tasks/task.js";
 import { sleep } from "../time.js";
 import { decode } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { pathOf, type Request, type Sender } from "../transport/request.js";
-import { AGAIN, History } from "./history.js";
+import { AGAIN, History, openRecords } from "./history.js";
 import type { NewRecord, OpenStep } from "./step.js";
 
 /** The attempt whose steps are recorded. */
@@ -17,6 +24,8 @@ export interface Recorded {
   readonly declaration: Declaration | undefined;
   readonly stopping: AbortSignal | undefined;
   readonly limitMs: number;
+  readonly valueBytesMax: number;
+  readonly isSealing: boolean;
   isForbidden: boolean;
   readonly holder: { readonly isExtended: boolean; interrupt(code: Interrupted["code"]): void };
   readonly interruption: Interrupted | undefined;
@@ -199,6 +208,7 @@ export class Recorder {
     const query = Object.entries({ after: this.history.next, delay_ms: delayMs, signals, outcomes });
     const path = this.#path(`records?${query.flatMap(([name, it]) => (it ? `${name}=${it}` : [])).join("&")}`);
     const list = await this.#send<Api["RecordList"]>({ method: "GET", path: path.replace(/\?$/, ""), expects: "now" });
+    if (list) await openRecords(list);
     if (list) this.history.update(list, isExact);
     this.readMs = Math.min(performance.now() - startedAt, READ_MS_MAX);
   }
@@ -237,7 +247,7 @@ export class Recorder {
         try {
           return await this.#sender.send<T>(request);
         } catch (error) {
-          if (!(error instanceof FerryError)) throw new Halt(error);
+          if (!(error instanceof FerryError) || error instanceof ValueUnavailable) throw new Halt(error);
           if (hasCode(error, ...tolerated)) return false;
           if (error instanceof RequestRejected && (attempt.interruption || !hasCode(error, "disk_full", "memory_full")))
             throw this.#rejected(error);

@@ -3,9 +3,9 @@
 import type { KeyObject } from "node:crypto";
 import { areRunnable, withFailureHandlers } from "../tasks/definitions.js";
 import { checkNames } from "../tasks/options.js";
-import { bodyOf, type Outcome } from "../tasks/outcome.js";
+import { bodyOf, type Outcome, ofError } from "../tasks/outcome.js";
 import type { AnyTask, Declaration } from "../tasks/task.js";
-import { decode } from "../transport/json.js";
+import type { Codec } from "../transport/codec.js";
 import type { Api } from "../transport/openapi.js";
 import type { LeasedTask } from "../worker/attempt.js";
 import type { Host } from "../worker/host.js";
@@ -41,6 +41,7 @@ const BODY_BYTES_MAX = 4 << 20;
 /** @internal */
 export class Receiver {
   readonly #ferry: Host;
+  readonly #codec: Codec;
   readonly #tasks: ReadonlyMap<string, Declaration>;
   readonly #keys: KeyObject[];
   readonly #deployWaitMs: number;
@@ -53,6 +54,7 @@ export class Receiver {
     this.#keys = keysOf(options?.secret);
     checkNames(options, ["secret", "deployWait", "logger"]);
     this.#ferry = ferry;
+    this.#codec = ferry.codec;
     this.#tasks = withFailureHandlers(tasks);
     this.#deployWaitMs = deployWaitOf(options);
     this.#journal = new Journal(options.logger);
@@ -62,7 +64,7 @@ export class Receiver {
   async answer({ method, header, body, onClose }: Delivery): Promise<Answer> {
     try {
       if (method !== "POST") throw new Refusal(405, "this address takes only the POST requests of ferry push");
-      return await this.#run(taskOf(await verified(this.#keys, header, () => read(body))), onClose);
+      return await this.#run(taskOf(this.#codec, await verified(this.#keys, header, () => read(body))), onClose);
     } catch (error) {
       const { status, reason } = error instanceof Refusal ? error : new Refusal(400, "the request cannot be read");
       return { status, headers: { "content-type": "text/plain", allow: "POST" }, body: `${reason}\n` };
@@ -82,10 +84,14 @@ export class Receiver {
       lease.stopExtending();
     });
     lease.hasStarted = true;
-    const outcome = await lease.attempt.perform(this.#ferry, this.#tasks, this.#deployWaitMs);
+    let outcome = await lease.attempt.perform(this.#ferry, this.#tasks, this.#deployWaitMs);
     lease.end();
+    const answer = await answerOf(this.#codec, lease, outcome).catch((outage) => {
+      outcome = ofError(outage);
+      return answerOf(this.#codec, lease, outcome);
+    });
     if (!lease.attempt.interruption) this.#journal.settled(lease, outcome, expectedState(lease, outcome));
-    return answerOf(lease, outcome);
+    return answer;
   }
 }
 
@@ -105,9 +111,9 @@ async function read(body: Delivery["body"]): Promise<Buffer> {
   return Buffer.concat(chunks);
 }
 
-function taskOf(body: Buffer): LeasedTask {
+function taskOf(codec: Codec, body: Buffer): LeasedTask {
   try {
-    const task = decode(body.toString()) as LeasedTask;
+    const task = codec.decode(body.toString()) as LeasedTask;
     if (
       [task.id, task.queue, task.lease.id, task.type ?? ""].every(
         (text) => typeof text === "string" && text.isWellFormed(),
@@ -120,9 +126,13 @@ function taskOf(body: Buffer): LeasedTask {
   throw new Refusal(400, "the body is not a leased task: run ferry push without --raw");
 }
 
-function answerOf(lease: Lease, outcome: Outcome): Answer {
+async function answerOf(codec: Codec, lease: Lease, outcome: Outcome): Promise<Answer> {
   const headers = { "content-type": "application/json", "ferry-action": outcome.action };
-  return { status: 200, headers, body: lease.attempt.withPushedReport(bodyOf(outcome), outcome) };
+  const headline = outcome.action === "nack" ? outcome.headline : undefined;
+  const plain = { path: "", body: lease.attempt.withPushedReport(bodyOf(outcome), outcome), headline };
+  const { body, uploads } = codec.affects(plain) ? codec.encode(plain) : { ...plain, uploads: undefined };
+  if (uploads) await codec.envelopes.put(uploads);
+  return { status: 200, headers, body };
 }
 
 /** Only the pusher learns the state that the cluster has stored. */

@@ -1,6 +1,7 @@
 /** Enqueued calls, whose results any process can fetch. */
 
 import { hasCode, JobNotFound, RequestRejected, TaskCancelled, TaskFailed } from "../errors.js";
+import { opened } from "../transport/codec.js";
 import { encode, withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { type Method, pathOf } from "../transport/request.js";
@@ -39,7 +40,7 @@ export class Job<out Result = unknown> {
    */
   async result(options: WaitOptions = {}): Promise<Result> {
     const task = await new Wait(this.#ferry.sender, options).forTask(this.id);
-    if (task.state === "succeeded") return task.result as Result;
+    if (task.state === "succeeded") return opened(task.result) as Result;
     if (task.state === "cancelled") throw new TaskCancelled(task.id);
     // A worker in Python adds a line of JSON.
     throw new TaskFailed(task.id, task.state, task.last_error?.replace(/\n\{"exception":[^\n]*$/, ""));
@@ -155,7 +156,8 @@ export async function sendSignal(
 ): Promise<boolean> {
   const key = options?.idempotencyKey;
   taskFields({ idempotencyKey: key });
-  const body = value === undefined ? encode(fields) : withField(encode(fields), "value", encode(value));
+  const body =
+    value === undefined ? encode(fields) : withField(encode(fields), "value", encode(value, ferry.valueBytesMax));
   try {
     await ferry.sender.send({ method: "POST", path, body, key, expects: "state" });
     return true;

@@ -82,7 +82,7 @@ export class Jobs {
     while (found.length < limit && query.get("page_token") !== "") {
       query.set("limit", String(Math.min(limit - found.length, PAGE_ITEMS)));
       const page = await this.#request<Api["TaskList"]>("GET", `${pathOf("tasks")}?${query}`);
-      for (const task of page?.tasks ?? []) found.push(statusOf(task));
+      for (const task of page?.tasks ?? []) found.push(await statusOf(task));
       query.set("page_token", page?.next_page_token ?? "");
     }
     return found;

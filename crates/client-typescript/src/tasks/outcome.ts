@@ -1,14 +1,15 @@
 /** Decides how a lease is settled, whatever its function has returned or thrown. Nothing here throws. */
 
+import { existsSync } from "node:fs";
 import { inspect } from "node:util";
-import { type Interrupted, NonRetryableError, RetryAfter, Snooze } from "../errors.js";
+import { type Interrupted, NonRetryableError, RetryAfter, Snooze, ValueDamaged, ValueUnavailable } from "../errors.js";
 import { encodeResult, withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 
 /** The end of an attempt. An ack has the JSON of the result, if there is one. `startOver` is JSON too. */
 export type Outcome =
   | { action: "ack"; result: string | undefined; runningMs?: number }
-  | { action: "nack"; error: string; dead: boolean; declineMs?: number; delayMs?: number }
+  | { action: "nack"; error: string; dead: boolean; declineMs?: number; delayMs?: number; headline?: string }
   | { action: "release"; delayMs: number; wake?: Api["Wake"]; startOver?: string; lost?: true };
 
 export const RELEASED: Outcome = { action: "release", delayMs: 0 };
@@ -27,11 +28,12 @@ const SHOWN_FIELDS = ["name", "message", "code", "status", "statusCode", "error"
 // Frames of this package and of the event loop, below those of the function.
 const OWN_FRAME =
   /\b(Attempt\.#?\w+|enter|processing) \(.*(attempt|tracing)\.js:|worker[/\\]attempt\.js:|(dist|cjs)[/\\]tasks[/\\]hooks\.js:|durable[/\\](call|map|methods|pass|recorder|scheduler|turns|verdict)\.js:|node:(internal\/)?async_|node:internal\/process\/task_queues/;
+const FRAME = /^ {4}at (?:async )?(?:[^(]*\()?([^(]*[/\\]([\w.-]{1,36}\.[cm]?[jt]sx?)):(\d{1,6}):\d+\)?$/;
 
 /** Returns an ack. If the result cannot be stored, the task is dead, because a retry would end the same way. */
-export function ofResult(result: unknown): Outcome {
+export function ofResult(result: unknown, bytesMax: number): Outcome {
   try {
-    return { action: "ack", result: result === undefined ? undefined : encodeResult(result) };
+    return { action: "ack", result: result === undefined ? undefined : encodeResult(result, bytesMax) };
   } catch (error) {
     return unstorable(
       "result",
@@ -52,7 +54,9 @@ export function ofError(error: unknown, isRetried?: (error: unknown) => boolean)
         dead: false,
         delayMs: Math.min(Number(error.delayMs), DECLINE_MS_MAX),
       };
-    const dead = error instanceof NonRetryableError || isRetried?.(error) === false;
+    if (error instanceof ValueUnavailable)
+      return { action: "nack", error: describe(error), dead: false, declineMs: DECLINE_MS_MAX };
+    const dead = error instanceof NonRetryableError || error instanceof ValueDamaged || isRetried?.(error) === false;
     return { action: "nack", error: describe(error), dead };
   } catch {
     return { action: "nack", error: describe(error), dead: false };
@@ -74,7 +78,7 @@ export function ofRefusal(error: unknown, waitMs: number): Outcome {
 /** Makes a failure use no attempt for `waitMs`. */
 export function declined(outcome: Outcome, waitMs: number): Outcome {
   return outcome.action === "nack" && !outcome.dead && waitMs > 0
-    ? { ...outcome, declineMs: Math.min(waitMs, DECLINE_MS_MAX) }
+    ? { ...outcome, declineMs: outcome.declineMs ?? Math.min(waitMs, DECLINE_MS_MAX) }
     : outcome;
 }
 
@@ -119,6 +123,34 @@ export function describe(thrown: unknown): string {
     parts.push("the thrown value cannot be described");
   }
   return parts.join("\nCaused by: ").slice(0, ERROR_LENGTH_MAX).toWellFormed();
+}
+
+/** Returns the name of the class of an error. Its own `name` can come from data. */
+export function classOf(thrown: unknown): string {
+  try {
+    const kind: unknown = isError(thrown) && Object.getPrototypeOf(thrown).constructor;
+    if (typeof kind === "function" && /^[\w$]{1,50}$/.test(kind.name)) return kind.name;
+  } catch {
+    // A proxy can throw.
+  }
+  return "Error";
+}
+
+/** Returns the class and the place of an error, which stay readable beside its sealed text. */
+export function headlineOf(thrown: unknown): string {
+  try {
+    const error = (thrown instanceof RetryAfter && thrown.cause) || thrown;
+    const { stack = "", message } = error as Error;
+    // A message can look like frames, and a stack can come from data. So the file must also exist.
+    const frames =
+      isError(error) && stack.includes(message) ? stack.slice(stack.indexOf(message) + message.length) : "";
+    const frame = frames.split("\n").find((line, at) => at > 0 && FRAME.test(line) && !OWN_FRAME.test(line));
+    const [, path = "", file, line] = FRAME.exec(frame ?? "") ?? [];
+    const exists = existsSync(/* turbopackIgnore: true */ path.startsWith("file:") ? new URL(path) : path);
+    return exists ? `${classOf(error)} at ${file}:${line}` : classOf(error);
+  } catch {
+    return "Error";
+  }
 }
 
 /** Returns what the record of a failed `run` keeps of its error. */

@@ -5,7 +5,7 @@
  * the position of an earlier step in `input`, or several in `inputs`. Their results become its first argument.
  */
 
-import { type Change, decode, encode, limited, VALUE_BYTES_MAX } from "../transport/json.js";
+import { type Change, decode, encode, limited } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 
 export interface Call {
@@ -19,17 +19,17 @@ const CALL_FIELDS = ["args", "kwargs", "retry", "input", "inputs"];
 const MAY_BE_CALL = /^\{"(args|kwargs|retry|inputs?)":/;
 
 /** Returns the JSON of the payload for an input. With `spread`, its items or fields are separate arguments. */
-export function payloadOf(input: unknown, spread: boolean, changes?: Change[]): string {
-  if (input === undefined) return callWith("[]");
-  const json = encode(input, VALUE_BYTES_MAX, changes);
-  if (spread && json.startsWith("[")) return callWith(json);
-  if (spread && json.startsWith("{")) return callWith("[]", json);
-  return MAY_BE_CALL.test(json) && hasCallFields(decode(json)) ? callWith(`[${json}]`) : json;
+export function payloadOf(input: unknown, spread: boolean, bytesMax: number, changes?: Change[]): string {
+  if (input === undefined) return callWith(bytesMax, "[]");
+  const json = encode(input, bytesMax, changes);
+  if (spread && json.startsWith("[")) return callWith(bytesMax, json);
+  if (spread && json.startsWith("{")) return callWith(bytesMax, "[]", json);
+  return MAY_BE_CALL.test(json) && hasCallFields(decode(json)) ? callWith(bytesMax, `[${json}]`) : json;
 }
 
 /** Returns the JSON of a call from that of its arguments. */
-export function callWith(args: string, kwargs = "{}"): string {
-  return limited(`{"args":${args},"kwargs":${kwargs}}`);
+export function callWith(bytesMax: number, args: string, kwargs = "{}"): string {
+  return limited(`{"args":${args},"kwargs":${kwargs}}`, bytesMax);
 }
 
 /** Returns the call in a task. Any other payload is its only argument. */

@@ -2,7 +2,8 @@
 
 import { isDeepStrictEqual } from "node:util";
 import { OutcomeUnknown, PartlyEnqueued } from "../errors.js";
-import { encode, withField } from "../transport/json.js";
+import { BODY_BYTES_MAX } from "../transport/codec.js";
+import { encode, VALUE_BYTES_MAX, withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { ID_ONLY, newKey, pathOf, type Request, runningLeases } from "../transport/request.js";
 
@@ -17,7 +18,6 @@ type Batch = { task: AnyTask; item: string }[];
 // Limits of a request with many tasks.
 const BATCH_TASKS_MAX = 1_000;
 const BATCH_BYTES_MAX = 2 << 20;
-const WORKFLOW_BYTES_MAX = 4 << 20;
 export const NAME_LENGTH_MAX = 80;
 
 /** Enqueues a step that waits for no other. */
@@ -90,12 +90,12 @@ export function encodeWorkflow(
   const { onFailure } = options;
   if (onFailure) checkFailureHandler(onFailure.task, steps);
   const on_failure = onFailure && { type: onFailure.task.name, payload_json: onFailure.payload };
-  const head = encode({ name: options.name ?? task.name, keep_results: true, wait_for_retry: true, on_failure });
-  const body = withField(head, "tasks", `[${items.join(",")}]`);
+  const head = { name: options.name ?? task.name, keep_results: true, wait_for_retry: true, on_failure };
+  const body = withField(encode(head, task.ferry.valueBytesMax), "tasks", `[${items.join(",")}]`);
   const bytes = Buffer.byteLength(body);
-  // A node would close the connection, which leaves the outcome unknown.
-  if (bytes > WORKFLOW_BYTES_MAX)
-    throw new RangeError(`the workflow has ${bytes} bytes as JSON, and the limit is ${WORKFLOW_BYTES_MAX}`);
+  // A node would close the connection, which leaves the outcome unknown. With a store, the codec checks the rest.
+  if (bytes > BODY_BYTES_MAX && task.ferry.valueBytesMax === VALUE_BYTES_MAX)
+    throw new RangeError(`the workflow has ${bytes} bytes as JSON, and the limit is ${BODY_BYTES_MAX}`);
   return body;
 }
 

@@ -2,7 +2,7 @@
 
 import { inspect, types } from "node:util";
 import { InvalidInput } from "../errors.js";
-import { encode } from "../transport/json.js";
+import { encode, VALUE_BYTES_MAX } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { freshUuid } from "../transport/random.js";
 import { pathOf } from "../transport/request.js";
@@ -84,16 +84,22 @@ export async function rowOf(
       if (refusal) throw new InvalidInput(each.task.name, `${refusal}, or use row(), which waits for the schema`);
     }
   }
-  const body = isWorkflow
+  const plain = isWorkflow
     ? encodeWorkflow(task, positions, options, (each) => fieldsOf(each, id))
     : step.encode(encode(fieldsOf(task, id)));
+  const request = { path: pathOf(isWorkflow ? "workflows" : "tasks"), body: plain, key: id };
+  const codec = task.ferry.replacement ? undefined : task.ferry.codec;
+  const { body = plain, uploads } = codec?.affects(request) ? codec.encode(request) : { uploads: undefined };
+  const queue = (codec?.prefix ?? "") + task.queue;
   const document = JSON.parse(body);
+  for (const each of uploads ? (document.tasks ?? [document]) : []) checkEncoded({ queue, ...each });
   if (isDeeper(document, DEPTH_MAX)) throw new RangeError(`a row has at most ${DEPTH_MAX} levels of nesting`);
   if (isWorkflow) checkWorkflow(document);
   else checkInteger("the number of dependencies", document.depends_on?.length ?? 0, 0, 100);
   return sending(task.name, task.queue, isWorkflow ? positions.size : 0, async (traceparent) => {
-    const row = { id, queue: isWorkflow ? null : task.queue, body, traceparent: traceparent ?? null };
-    await store?.(row);
+    const row = { id, queue: isWorkflow ? null : queue, body, traceparent: traceparent ?? null };
+    // The insert cannot wait for the uploads, but the commit does.
+    await Promise.all([store?.(row), uploads && codec?.envelopes.put(uploads)]);
     return row;
   });
 }
@@ -106,6 +112,13 @@ function fieldsOf(task: AnyTask, id: string): Api["NewTask"] {
   // A delay would count from the time at which the row is relayed.
   const { delay_ms, ...fields } = own;
   return delay_ms ? { ...fields, run_at: new Date(Date.now() + delay_ms).toISOString() } : fields;
+}
+
+/** An envelope or a prefix can make a field too long for the cluster. */
+function checkEncoded({ queue, locks, payload = null }: Api["WorkflowTask"]): void {
+  checkValues({ queue });
+  checkFields({ locks });
+  checkInteger("the size of an input as it is sent", Buffer.byteLength(JSON.stringify(payload)), 0, VALUE_BYTES_MAX);
 }
 
 function isDeeper(value: unknown, levels: number): boolean {

@@ -4,6 +4,7 @@ import { setMaxListeners } from "node:events";
 import { performance } from "node:perf_hooks";
 import { hasCode, JobNotFound, type RequestRejected, ResultTimeout } from "../errors.js";
 import { type Duration, milliseconds, sleep, within } from "../time.js";
+import { opened } from "../transport/codec.js";
 import type { Api } from "../transport/openapi.js";
 import { pagesOf, pathOf, type Request, type Sender } from "../transport/request.js";
 import { checkNames } from "./options.js";
@@ -160,7 +161,7 @@ export async function resultsOf<Key>(
   for await (const { results } of pagesOf<Api["WorkflowResults"]>(sender, path)) {
     for (const item of results) {
       if (!wanted.has(keyOf(item))) continue;
-      if (item.state === "succeeded") found.set(keyOf(item), item.result);
+      if (item.state === "succeeded") found.set(keyOf(item), await opened(item.result));
       else unsuccessful?.add(keyOf(item));
     }
   }

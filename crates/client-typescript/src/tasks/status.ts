@@ -1,10 +1,11 @@
 /** The state of a job, as applications see it. */
 
+import { Unopened } from "../transport/codec.js";
 import type { Api } from "../transport/openapi.js";
 import { callOf, inputOf } from "./payload.js";
 import { isFinished } from "./results.js";
 
-/** A job at one moment. */
+/** A job at one moment. Reading `input`, `progress` or `result` throws if that value is unavailable or damaged. */
 export interface JobStatus<Result> {
   id: string;
   /** The name of its task. */
@@ -33,8 +34,8 @@ export interface JobStatus<Result> {
 }
 
 /** @internal */
-export function statusOf<Result>(task: Api["TaskDocument"]): JobStatus<Result> {
-  return {
+export async function statusOf<Result>(task: Api["TaskDocument"]): Promise<JobStatus<Result>> {
+  const status: JobStatus<Result> = {
     id: task.id,
     name: task.type ?? "",
     queue: task.queue,
@@ -53,4 +54,19 @@ export function statusOf<Result>(task: Api["TaskDocument"]): JobStatus<Result> {
     startedAt: task.started_at ? new Date(task.started_at) : undefined,
     finishedAt: task.finished_at ? new Date(task.finished_at) : undefined,
   };
+  for (const field of ["input", "progress", "result"] as const) {
+    const value = status[field];
+    if (!(value instanceof Unopened)) continue;
+    try {
+      const payload = await value.open();
+      status[field] = (field === "input" ? inputOf(callOf({ ...task, payload })) : payload) as Result;
+    } catch (error) {
+      // One damaged job must not hide its own error, or the other jobs of a list.
+      const get = (): never => {
+        throw error;
+      };
+      Object.defineProperty(status, field, { get });
+    }
+  }
+  return status;
 }

@@ -57,7 +57,7 @@ export class Step<out Result> {
     const { input: schema, spread } = task.declaration;
     const changes: Change[] = [];
     const payload = encodeInput(task, () => {
-      if (!types.isUint8Array(input)) return payloadOf(input, spread, schema && changes);
+      if (!types.isUint8Array(input)) return payloadOf(input, spread, task.ferry.valueBytesMax, schema && changes);
       if (input.length > VALUE_BYTES_MAX)
         throw new RangeError(`it has ${input.length} bytes, and the limit is ${VALUE_BYTES_MAX}`);
       return Buffer.from(input);
@@ -74,7 +74,7 @@ export class Step<out Result> {
     }
     return new Step(
       task,
-      encodeInput(task, () => callWith(encode(more))),
+      encodeInput(task, () => callWith(task.ferry.valueBytesMax, encode(more, task.ferry.valueBytesMax))),
       [],
       source,
       membersOf(source),

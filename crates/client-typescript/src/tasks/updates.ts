@@ -2,6 +2,7 @@
 
 import { JobNotFound } from "../errors.js";
 import { sleep } from "../time.js";
+import { opened } from "../transport/codec.js";
 import { decode } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { pathOf, type Sender } from "../transport/request.js";
@@ -70,12 +71,13 @@ export async function* updatesOf<Result>(
     if (task) {
       // Only the first event of a stream has the payload.
       if ("payload" in task || "payload_base64" in task) input = task;
-      yield { id, status: statusOf({ ...task, payload: input?.payload, payload_base64: input?.payload_base64 }) };
+      yield { id, status: await statusOf({ ...task, payload: input?.payload, payload_base64: input?.payload_base64 }) };
     } else if (step) {
       const { name, occurrence = 0, state, error } = step;
       yield { id, step: { name, occurrence, state, error: error ?? undefined } };
     } else if (chunk) {
-      const { number, attempt, token, step, occurrence = 0, part = "", try_id: tryId = "", value } = chunk;
+      const { number, attempt, token, step, occurrence = 0, part = "", try_id: tryId = "" } = chunk;
+      const value = await opened(chunk.value);
       yield { id, chunk: { number, attempt, token, step: step ?? undefined, occurrence, part, tryId, value } };
     } else if (gap) yield { id, gap };
     if (end) return;
@@ -99,7 +101,7 @@ async function* eventsOf(
         if (line.startsWith("id:")) id = line.slice(3).trim();
         if (!line.startsWith("data:")) continue;
         last = id;
-        yield [id, decode(line.slice(5)) as Api["WatchEvent"]];
+        yield [id, (sender.codec ?? { decode }).decode(line.slice(5)) as Api["WatchEvent"]];
       }
     } catch (error) {
       throw signal?.aborted ? signal.reason : error;

@@ -11,9 +11,9 @@
 import { performance } from "node:perf_hooks";
 import { ClusterUnavailable, hasCode, OutcomeUnknown, RequestRejected } from "../errors.js";
 import { type Duration, milliseconds, sleep } from "../time.js";
+import type { Codec } from "./codec.js";
 import { Connection, type Message } from "./connection.js";
 import { ApiKey, Authority } from "./credentials.js";
-import { decode } from "./json.js";
 import { openLines } from "./lines.js";
 import { Lookout } from "./lookout.js";
 import type { Api } from "./openapi.js";
@@ -24,6 +24,7 @@ import {
   Blocked,
   errorFrom,
   newKey,
+  numberedKey,
   type Request,
   runningLeases,
   type Sender,
@@ -95,7 +96,10 @@ export class Cluster implements Sender {
   /** The id of the node that has processed the last write. */
   #leader: string | undefined;
 
-  constructor(options: ConnectionOptions) {
+  constructor(
+    options: ConnectionOptions,
+    readonly codec: Codec,
+  ) {
     const authority = new Authority(options.authority);
     this.urls = urlsOf(options);
     if (this.urls.length === 0) throw new TypeError("servers must contain at least one URL");
@@ -110,7 +114,23 @@ export class Cluster implements Sender {
     this.#hint = serversOf(options) ? "" : "; start a cluster with `ferry dev`, or set FERRY_SERVER";
   }
 
-  async send<T>(request: Request): Promise<T> {
+  send<T>(request: Request): Promise<T> {
+    return this.codec.affects(request) ? this.#sendEncoded(request) : this.#send(request);
+  }
+
+  /** The key decides the nonces, so a repetition has the same bytes, also from another thread or process. */
+  async #sendEncoded<T>(request: Request): Promise<T> {
+    if (request.method !== "GET" && !request.isIdempotent) request.key ??= numberedKey();
+    const { uploads, ...encoded } = this.codec.encode(request);
+    if (uploads.size > 0) await this.codec.envelopes.put(uploads);
+    try {
+      return await this.#send({ ...request, ...encoded });
+    } catch (error) {
+      throw error instanceof OutcomeUnknown ? new OutcomeUnknown(error.reason, request.key as string) : error;
+    }
+  }
+
+  async #send<T>(request: Request): Promise<T> {
     const timeoutMs = Math.min(request.timeoutMs ?? Infinity, this.#timeoutMs);
     let deadline = performance.now() + timeoutMs;
     // Time by which the wait of a node can still move the deadline.
@@ -179,7 +199,7 @@ export class Cluster implements Sender {
       try {
         await this.#exchange(connection, {
           method: "GET",
-          path,
+          path: this.codec.encode({ path }).path,
           headers,
           silenceMs: STREAM_SILENCE_MS,
           signal,
@@ -225,13 +245,14 @@ export class Cluster implements Sender {
   }
 
   async #exchange(connection: Connection, message: Message, expects?: string): Promise<Answer> {
+    if (this.codec.envelopes.keys.size > 0) message.headers["ferry-sealing"] = "true";
     for (;;) {
       const sent = this.#apiKey.secret;
       if (sent) message.headers.authorization = `Bearer ${sent}`;
       const { status, node, text, location } = await this.#lookout.exchange(connection, message);
       if ((status === 401 || status === 403) && this.#apiKey.wasReplaced(sent)) continue;
       if ((status === 204 && !expects) || (status === 200 && message.onLine)) return { document: undefined, node };
-      const document = decodeOrNot(text);
+      const document = decodeOrNot(this.codec, text);
       const isExpected = expects ? expects in Object(document) : document !== undefined;
       if (status >= 300 || !isExpected) throw errorFrom(status, document, location);
       return { document, node };
@@ -262,9 +283,9 @@ export class Cluster implements Sender {
   }
 }
 
-function decodeOrNot(text: string): unknown {
+function decodeOrNot(codec: Codec, text: string): unknown {
   try {
-    return decode(text);
+    return codec.decode(text);
   } catch {
     return undefined;
   }

@@ -72,7 +72,7 @@ function readCertificates(file: string): string {
 }
 
 /** Returns the text of a file in UTF-8, without its byte-order mark. */
-function readText(file: string, subject: string): string {
+export function readText(file: string, subject: string): string {
   let bytes: Buffer;
   try {
     bytes = readFileSync(file);

@@ -9,6 +9,9 @@ import { types } from "node:util";
 
 /** The limit of an input and of a result. */
 export const VALUE_BYTES_MAX: number = 1 << 20;
+export const STORED_BYTES_MAX: number = 256 << 20;
+// A search in a longer text can overflow the stack.
+const SEARCH_LENGTH_MAX = 5 << 20;
 
 const LONG_NUMBER = /(?:^|[\s:,[])-?\d(?:[\d.]{15}|[\d.]*[eE][+-]?\d{3})/;
 const STRING_OR_LONG_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d(?:[\d.]{15}|[\d.]*[eE])[\d.eE+-]*/g;
@@ -51,8 +54,8 @@ export function encode(value: unknown, bytesMax: number = VALUE_BYTES_MAX, chang
 }
 
 /** Like `encode`, but `undefined` in an array becomes null, as functions without results leave it in `Promise.all`. */
-export function encodeResult(result: unknown): string {
-  return limited(new Encoder(undefined, true).any(result) ?? "null");
+export function encodeResult(result: unknown, bytesMax: number): string {
+  return limited(new Encoder(undefined, true).any(result) ?? "null", bytesMax);
 }
 
 export function limited(json: string, bytesMax: number = VALUE_BYTES_MAX): string {
@@ -63,7 +66,9 @@ export function limited(json: string, bytesMax: number = VALUE_BYTES_MAX): strin
 
 export function decode(text: string): unknown {
   // A reviver is several times slower than the search.
-  const fits = !LONG_NUMBER.test(text) || text.match(STRING_OR_LONG_NUMBER)?.every(isHeld) !== false;
+  const fits =
+    !LONG_NUMBER.test(text) ||
+    (text.length < SEARCH_LENGTH_MAX && text.match(STRING_OR_LONG_NUMBER)?.every(isHeld) !== false);
   return JSON.parse(text, fits ? undefined : revived);
 }
 

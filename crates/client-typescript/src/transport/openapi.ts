@@ -194,6 +194,11 @@ export interface Api {
         schedules?: {
             [key: string]: Api["ScheduleSettings"];
         } | null;
+        /**
+         * Format: int64
+         * @description The time for which the application's store keeps large values, in milliseconds. The request fails unless all its queues drop their ended tasks sooner.
+         */
+        values_kept_ms?: number | null;
     };
     /**
      * @description The purpose of a declaration.
@@ -865,6 +870,8 @@ export interface Api {
         result_retention_ms?: number | null;
         /** @description The backoff of tasks after a failed attempt. */
         retry?: Api["RetryPolicy"] | null;
+        /** @description Refuses payloads and signals that are not sealed, and workers without the header `Ferry-Sealing`. It stays when an application stops declaring it. */
+        sealed?: boolean | null;
         /**
          * Format: int64
          * @description The maximum duration of an attempt, in milliseconds. After that, the attempt has failed, even if its worker extends the lease. By default, there is no limit.
@@ -1660,6 +1667,8 @@ export interface Api {
          * @description The number of payloads that this request has searched; left out without a search.
          */
         payloads_searched?: number;
+        /** @description True if the query searches payloads or errors, and cannot read those of a sealed queue. */
+        skips_sealed?: boolean;
         /** @description The tasks with their payloads. There can be fewer than `limit` although more pages follow, if the payloads are large or the query searches payloads, errors or the archive. */
         tasks: Api["TaskDocument"][];
     };

@@ -1,6 +1,7 @@
 /** A request, and the possible results of sending it to one node. */
 
 import { AsyncLocalStorage } from "node:async_hooks";
+import { setImmediate } from "node:timers";
 import { inspect } from "node:util";
 import { RequestRejected } from "../errors.js";
 import type { Api } from "./openapi.js";
@@ -41,6 +42,8 @@ export interface Request {
   lease?: string;
   prefer?: string;
   traceparent?: string;
+  /** The class and the place of its `error`, which stay readable if that is sealed. */
+  headline?: string | undefined;
   /** Ends the wait for the response. The request may still take effect. */
   signal?: AbortSignal;
 }
@@ -53,6 +56,8 @@ export interface Answer {
 
 /** Sends requests, and returns the documents of their responses. Tests replace the cluster with another one. */
 export interface Sender {
+  /** Decodes the lines of its streams. */
+  readonly codec?: { decode(text: string): unknown };
   send<T>(request: Request): Promise<T>;
 }
 
@@ -130,6 +135,15 @@ export async function* pagesOf<T extends { next_page_token?: string | null }>(
 /** Returns an idempotency key that no other process uses, even one that was started from the same snapshot. */
 export function newKey(): string {
   return `n${freshBytes(12).toString("base64url")}`;
+}
+
+let turn: { prefix: string; count: number } | undefined;
+
+/** Returns a key like those of combined writes, which the cluster stores compactly, before the write is combined. */
+export function numberedKey(): string {
+  if (!turn) setImmediate(() => (turn = undefined));
+  if (!turn || turn.count === 1_000) turn = { prefix: newKey(), count: 0 };
+  return `${turn.prefix}#${turn.count++}`;
 }
 
 /** The `prefer` of an enqueue whose caller needs only the id. */

@@ -1,6 +1,6 @@
 /** An attempt at a task, and the call of its function. */
 
-import { runsIn } from "../durable/history.js";
+import { openRecords, runsIn } from "../durable/history.js";
 import { originOf } from "../durable/output.js";
 import { Pass } from "../durable/pass.js";
 import type { Recorded } from "../durable/recorder.js";
@@ -9,13 +9,14 @@ import { type Interrupted, NonRetryableError } from "../errors.js";
 import type { Collector } from "../tasks/batch.js";
 import type { HandlerContext, RecordedRun } from "../tasks/context.js";
 import { around } from "../tasks/hooks.js";
-import { inStep, type Outcome, ofError, ofInterruption, ofRefusal, ofResult } from "../tasks/outcome.js";
+import { headlineOf, inStep, type Outcome, ofError, ofInterruption, ofRefusal, ofResult } from "../tasks/outcome.js";
 import { type Call, callOf, copyOf, inputOf } from "../tasks/payload.js";
 import { documentOf, resultsOf } from "../tasks/results.js";
 import { validate } from "../tasks/schema.js";
 import type { Declaration } from "../tasks/task.js";
 import { processing } from "../tasks/tracing.js";
-import { withField } from "../transport/json.js";
+import { opened, Unopened } from "../transport/codec.js";
+import { VALUE_BYTES_MAX, withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { pathOf, runningJobs } from "../transport/request.js";
 import { AttemptContext } from "./context.js";
@@ -93,6 +94,14 @@ export class Attempt {
     return (this.#pass?.recorder.inFlight ?? 0) > 0;
   }
 
+  get valueBytesMax(): number {
+    return this.#host?.valueBytesMax ?? VALUE_BYTES_MAX;
+  }
+
+  get isSealing(): boolean {
+    return !this.#host?.replacement && this.#host?.codec.envelopes.key !== undefined;
+  }
+
   get shouldStartOver(): boolean {
     return this.#ferry !== undefined && this.pass().advisesStartOver();
   }
@@ -108,7 +117,9 @@ export class Attempt {
     if (!this.task.failed || !this.#ferry)
       throw new NonRetryableError("recordedRuns belongs in onFailure, onCancel or undo");
     const path = `${pathOf("leases", this.task.lease.id, "records")}?of=failed`;
-    return runsIn(await this.#ferry.sender.send({ method: "GET", path, expects: "now" }));
+    const list = await this.#ferry.sender.send<Api["RecordList"]>({ method: "GET", path, expects: "now" });
+    await openRecords(list);
+    return runsIn(list);
   }
 
   interrupt(reason: Interrupted): void {
@@ -168,7 +179,6 @@ export class Attempt {
 
   /** Runs the task, and returns how its lease must be settled. Never throws. */
   perform(ferry: Host, tasks: ReadonlyMap<string, Declaration>, deployWaitMs: number): Promise<Outcome> {
-    const { name } = this.context;
     return this.run(ferry, tasks).then(
       (result) => {
         this.live?.stop();
@@ -176,21 +186,29 @@ export class Attempt {
         if (this.interruption && (this.interruption.code !== "stopping" || this.mayHaveStopped))
           return ofInterruption(this.interruption);
         if (this.refusal) return ofRefusal(this.refusal.error, deployWaitMs);
-        return this.outcome ?? ofResult(result);
+        return this.outcome ?? ofResult(result, ferry.valueBytesMax);
       },
       (error) => {
         this.live?.stop();
         if (this.interruption) return ofInterruption(this.interruption);
-        if (this.refusal || this.isForbidden) return ofRefusal(error, deployWaitMs);
-        const outcome = this.outcome?.action === "nack" ? this.outcome : ofError(error, tasks.get(name)?.isRetried);
-        return this.#pass?.failedStep ? inStep(outcome, this.#pass.failedStep) : outcome;
+        const outcome =
+          this.refusal || this.isForbidden ? ofRefusal(error, deployWaitMs) : this.failureFor(error, tasks);
+        return outcome.action === "nack" && this.isSealing ? { ...outcome, headline: headlineOf(error) } : outcome;
       },
     );
+  }
+
+  /** Returns the outcome for an error of `run`. */
+  failureFor(error: unknown, tasks: ReadonlyMap<string, Declaration>): Outcome {
+    const isRetried = tasks.get(this.context.name)?.isRetried;
+    const outcome = this.outcome?.action === "nack" ? this.outcome : ofError(error, isRetried);
+    return this.#pass?.failedStep ? inStep(outcome, this.#pass.failedStep) : outcome;
   }
 
   /** Calls the function of the task within the hooks of the application, and returns its result. */
   run(ferry: Host, tasks: ReadonlyMap<string, Declaration>): Promise<unknown> {
     const enter = async (depth: number): Promise<unknown> => {
+      if (this.task.payload instanceof Unopened) this.task.payload = await this.task.payload.open();
       const hook = ferry.hooks[depth];
       return hook ? await around(hook, this.context, () => enter(depth + 1)) : await this.#call(ferry, tasks);
     };
@@ -203,7 +221,8 @@ export class Attempt {
   async #storedReport(): Promise<Api["TaskDocument"]["report"]> {
     const request = { method: "GET", path: pathOf("tasks", this.task.id), timeoutMs: OPTIONAL_TIMEOUT_MS } as const;
     try {
-      return (await this.#host?.sender.send<Api["TaskDocument"]>(request))?.report;
+      const report = (await this.#host?.sender.send<Api["TaskDocument"]>(request))?.report;
+      return report && { ...report, progress: await opened(report.progress) };
     } catch {
       return undefined;
     }

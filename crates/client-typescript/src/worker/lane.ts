@@ -66,12 +66,13 @@ export function planLanes(
   return lanes;
 }
 
-/** Returns the name under which a lane is registered. */
-export function laneName(worker: string, queue: string | undefined): string {
-  if (queue === undefined) return worker;
-  const name = `${worker}.${queue}`;
+/** Returns the name under which a lane is registered. It leaves room for the prefix. */
+export function laneName(worker: string, queue: string | undefined, prefix: string): string {
+  if (queue === undefined && !prefix) return worker;
+  const name = queue === undefined ? worker : `${worker}.${queue}`;
+  const lengthMax = NAME_LENGTH_MAX - prefix.length;
   const digest = createHash("sha256").update(JSON.stringify(name)).digest("hex").slice(0, 10);
-  return name.length > NAME_LENGTH_MAX ? `${name.slice(0, NAME_LENGTH_MAX - 11)}.${digest}` : name;
+  return name.length > lengthMax ? `${name.slice(0, lengthMax - 11)}.${digest}` : name;
 }
 
 export class Lane {
@@ -80,13 +81,14 @@ export class Lane {
   readonly #settings: Settings;
   readonly #shared: Shared;
   readonly #prefetch: number | undefined;
-  readonly #watchdog = new Watchdog();
+  readonly #watchdog: Watchdog;
   readonly #collectors = new Map<string, Collector>();
 
   /** The lane follows changes of `settings.slots`. */
   constructor(name: string, settings: Settings, shared: Shared) {
     this.#settings = settings;
     this.#shared = shared;
+    this.#watchdog = new Watchdog(shared.ferry.codec);
     this.registration = new Registration(shared.ferry.cluster, name, settings, shared.journal);
     this.registration.onSession = this.#watchdog.setSession;
     this.#prefetch = shared.prefetch;
@@ -112,7 +114,7 @@ export class Lane {
   watch(closed: AbortSignal): Promise<void> {
     const { ferry, hungAfterMs, journal } = this.#shared;
     return this.#watchdog.start(
-      { name: this.registration.name, connection: ferry.connection, hungAfterMs },
+      { name: this.registration.name, connection: { ...ferry.connection, ...ferry.codec.portable }, hungAfterMs },
       journal,
       closed,
     );

@@ -5,7 +5,7 @@ import { hasCode, RequestRejected } from "../errors.js";
 import { SLOTS_MAX } from "../tasks/checks.js";
 import { sleep } from "../time.js";
 import type { Cluster } from "../transport/cluster.js";
-import { decode, encode } from "../transport/json.js";
+import { encode } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { freshBytes } from "../transport/random.js";
 import { type Method, pathOf } from "../transport/request.js";
@@ -143,7 +143,7 @@ export class Registration {
   /** Passes on each task that is assigned to this worker, until the signal is aborted. */
   async receiveAssignments(signal: AbortSignal, onAssigned: (task: LeasedTask) => void): Promise<void> {
     const onLine = (line: string): void => {
-      const task = assignmentIn(line);
+      const task = assignmentIn(this.#cluster, line);
       if (task !== undefined) onAssigned(task);
     };
     while (!signal.aborted) {
@@ -208,9 +208,9 @@ function throwRefusal(error: unknown): void {
 }
 
 /** Returns the task in a line, unless it is empty or has an item of another kind. */
-function assignmentIn(line: string): LeasedTask | undefined {
+function assignmentIn({ codec }: Cluster, line: string): LeasedTask | undefined {
   try {
-    const task = decode(line) as LeasedTask;
+    const task = codec.decode(line) as LeasedTask;
     return typeof task.id === "string" && typeof task.lease.id === "string" ? task : undefined;
   } catch {
     return undefined;

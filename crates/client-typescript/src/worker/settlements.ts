@@ -1,11 +1,12 @@
 /** Sends the outcomes of a worker: acks with its next dequeue if it is busy, others at once. */
 
-import { hasCode, RequestRejected } from "../errors.js";
-import { bodyOf, declined, type Outcome, unstorable } from "../tasks/outcome.js";
+import { hasCode, RequestRejected, ValueUnavailable } from "../errors.js";
+import { bodyOf, declined, type Outcome, ofError, unstorable } from "../tasks/outcome.js";
 import { sleep } from "../time.js";
+import type { Cluster } from "../transport/cluster.js";
 import { withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
-import { pathOf, type Request, type Sender } from "../transport/request.js";
+import { pathOf, type Request } from "../transport/request.js";
 import type { Changes } from "./changes.js";
 import type { Journal } from "./journal.js";
 import type { Lease } from "./lease.js";
@@ -27,7 +28,7 @@ export class Settlements {
   readonly inFlight: Set<Lease> = new Set();
   /** The number of jobs that are on their way back without having started. */
   returning: number = 0;
-  readonly #sender: Sender;
+  readonly #sender: Cluster;
   readonly #journal: Journal;
   readonly #changes: Changes;
   readonly #closed: AbortSignal;
@@ -36,7 +37,7 @@ export class Settlements {
   #waitingLength = 0;
   #isCarrying = false;
 
-  constructor(sender: Sender, journal: Journal, changes: Changes, closed: AbortSignal, deployWaitMs: number) {
+  constructor(sender: Cluster, journal: Journal, changes: Changes, closed: AbortSignal, deployWaitMs: number) {
     this.#sender = sender;
     this.#journal = journal;
     this.#changes = changes;
@@ -53,7 +54,7 @@ export class Settlements {
         "action",
         `"ack","lease":${JSON.stringify(lease.id)}`,
       );
-      if (this.#waitingLength + item.length <= CARRIED_LENGTH_MAX) {
+      if (this.#waitingLength + item.length <= CARRIED_LENGTH_MAX && !this.#sender.codec.needsStore(item)) {
         this.#waiting.push({ lease, outcome, item });
         this.#waitingLength += item.length;
         return;
@@ -97,6 +98,10 @@ export class Settlements {
     if (!lease.hasStarted) this.returning += 1;
     let outcome = wanted;
     let state = await this.#store(lease, outcome, key);
+    if (state instanceof ValueUnavailable) {
+      outcome = ofError(state);
+      state = await this.#store(lease, outcome);
+    }
     if (outcome.action === "release" && outcome.startOver && refusesStartOver(state)) {
       outcome = { action: "nack", error: `the job cannot start over: ${state.message}`, dead: false };
       if (state.code === "forbidden") outcome = declined(outcome, this.#deployWaitMs);
@@ -126,7 +131,8 @@ export class Settlements {
         const { state, attempt } = await this.#sender.send<Api["Settled"]>(request);
         return outcome.action === "nack" && attempt === lease.attempt.task.attempt - 1 ? "declined" : state;
       } catch (error) {
-        if (error instanceof RequestRejected || this.#closed.aborted) return error as Error;
+        if (error instanceof RequestRejected || error instanceof ValueUnavailable || this.#closed.aborted)
+          return error as Error;
         await sleep(RETRY_DELAY_MS, this.#closed);
       }
     }
@@ -135,7 +141,8 @@ export class Settlements {
 
 export function requestOf(lease: Lease, outcome: Outcome, key: string | undefined): Request {
   const body = outcome.action === "release" ? bodyOf(outcome) : lease.attempt.withReport(bodyOf(outcome), outcome);
-  return { method: "POST", path: pathOf("leases", lease.id, outcome.action), body, key, expects: "state" };
+  const headline = outcome.action === "nack" ? outcome.headline : undefined;
+  return { method: "POST", path: pathOf("leases", lease.id, outcome.action), body, key, headline, expects: "state" };
 }
 
 /** Returns true for a rejection after which the lease goes on. */

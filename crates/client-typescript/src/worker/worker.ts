@@ -156,7 +156,8 @@ export class Worker {
   async #run(): Promise<void> {
     this.#lanes = Array.from(
       this.#settings,
-      ([queue, settings]) => new Lane(laneName(this.name, queue), settings, this.#shared),
+      ([queue, settings]) =>
+        new Lane(laneName(this.name, queue, this.#shared.ferry.codec.prefix), settings, this.#shared),
     );
     const stopListening =
       (this.#options.signals ?? true) ? listen((count) => this.#beginStop(count === 1 ? this.#graceMs : 0)) : undefined;

@@ -2,6 +2,7 @@
 
 import type { Found } from "../../transport/addresses.js";
 import type { ConnectionOptions } from "../../transport/cluster.js";
+import type { CodecOptions } from "../../transport/codec.js";
 import type { Request } from "../../transport/request.js";
 
 // The positions in the cells of a worker. Times are those of `performance.now` in its own thread.
@@ -36,7 +37,7 @@ export const PATIENCE_FACTOR = 60;
 
 export interface Watch {
   name: string;
-  connection: ConnectionOptions;
+  connection: ConnectionOptions & CodecOptions;
   environment: NodeJS.ProcessEnv;
   hungAfterMs: number;
   cells: BigInt64Array;

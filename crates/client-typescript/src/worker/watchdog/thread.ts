@@ -13,6 +13,7 @@ import { DECLINE_MS_MAX } from "../../tasks/outcome.js";
 import { sleep, within } from "../../time.js";
 import { keep } from "../../transport/addresses.js";
 import { Cluster } from "../../transport/cluster.js";
+import { Codec } from "../../transport/codec.js";
 import type { Api } from "../../transport/openapi.js";
 import { pathOf, type Request } from "../../transport/request.js";
 import {
@@ -64,7 +65,7 @@ class Watched {
   constructor(watch: Watch) {
     process.env = watch.environment;
     this.#watch = watch;
-    this.#cluster = new Cluster(watch.connection);
+    this.#cluster = new Cluster(watch.connection, new Codec(watch.connection));
     this.#path = pathOf("workers", watch.name);
   }
 

@@ -14,6 +14,7 @@ import { bodyOf, type Outcome } from "../../tasks/outcome.js";
 import { within } from "../../time.js";
 import { keepFresh } from "../../transport/addresses.js";
 import { urlsOf } from "../../transport/cluster.js";
+import type { Codec } from "../../transport/codec.js";
 import { newKey } from "../../transport/request.js";
 import type { Journal } from "../journal.js";
 import type { Lease } from "../lease.js";
@@ -55,6 +56,8 @@ export class Watchdog {
   readonly #bytes = Buffer.from(this.#cells.buffer);
   readonly #free: number[] = [];
   readonly #positions = new Map<Lease, number>();
+
+  constructor(readonly codec: Codec) {}
 
   /** Watches until the signal is aborted. Without its thread, the worker goes on with a warning. */
   async start(watch: Omit<Watch, "cells" | "environment">, journal: Journal, closed: AbortSignal): Promise<void> {
@@ -133,12 +136,10 @@ export class Watchdog {
     }
     // An ack can be repeated without one.
     const key = outcome.action === "ack" ? undefined : newKey();
-    post({
-      id: this.#id,
-      kind: "outcome",
-      token: Atomics.load(this.#cells, position),
-      request: requestOf(lease, outcome, key),
-    });
+    const request = requestOf(lease, outcome, key);
+    // The thread has no store, so it only extends this lease.
+    if (outcome.action !== "nack" && this.codec.needsStore(request.body ?? "")) return undefined;
+    post({ id: this.#id, kind: "outcome", token: Atomics.load(this.#cells, position), request });
     return key;
   }
 
