@@ -238,7 +238,7 @@ fn put(words: &mut Words) -> PutQueue {
         declared: None,
         annotations: std::iter::from_fn(|| words.label()).collect(),
         dead_letter_queue: words.option("dead_letters"),
-        ..standard
+        ..standard.clone()
     };
     // The queue must have the standard settings, except for this lease duration.
     let expected = words.duration("expected_lease");
