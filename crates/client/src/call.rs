@@ -1,5 +1,6 @@
 //! Sends a request to one node after another until one of them accepts or rejects it.
 
+use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::attempt::{Attempt, Success, evaluate};
 use crate::client::Shared;
+use crate::codec::Encoding;
 use crate::retries::{Retries, time_left};
 use crate::servers::Server;
 use crate::{Cause, Client, Error, leader, lookout, outbox};
@@ -31,6 +33,9 @@ pub(crate) struct Call {
     pub(crate) path: String,
     pub(crate) query: Vec<(String, String)>,
     pub(crate) body: Option<Box<RawValue>>,
+    /// `None` if the body and the key are sent as they are.
+    pub(crate) encoding: Option<Encoding>,
+    pub(crate) announces_keys: bool,
     /// True if the call may share a request with other writes.
     pub(crate) is_combinable: bool,
     /// The parts of a new task that the response must contain.
@@ -177,8 +182,18 @@ impl Call {
 
     /// Returns the size of the parts whose length the caller determines.
     pub(crate) fn bytes(&self) -> usize {
-        self.body.as_ref().map_or(0, |body| body.get().len())
-            + self.traceparent.as_ref().map_or(0, String::len)
+        let bytes =
+            |body: &RawValue| self.encoding.as_ref().map_or(body.get().len(), |it| it.bytes(body));
+        self.body.as_deref().map_or(0, bytes) + self.traceparent.as_ref().map_or(0, String::len)
+    }
+
+    /// Returns the key and the body as a node gets them.
+    pub(crate) fn encoded<'a>(&'a self, key: &'a str) -> (Cow<'a, str>, Option<Cow<'a, RawValue>>) {
+        let body = self.body.as_deref();
+        let Some(encoding) = &self.encoding else { return (key.into(), body.map(Cow::Borrowed)) };
+        let body =
+            body.map(|it| encoding.of_attempt(it, key).map_or(Cow::Borrowed(it), Cow::Owned));
+        ([encoding.codec.prefix(), key].concat().into(), body)
     }
 
     /// Opens a stream on the first server that accepts it. Fails if a server rejects the request or
@@ -260,8 +275,12 @@ impl Call {
         if let Some(api_key) = api_key {
             request = request.header(AUTHORIZATION, api_key);
         }
-        if let Some(key) = self.key(shared) {
-            request = request.header(headers::IDEMPOTENCY_KEY, key.as_str());
+        let (key, body) = self.encoded(self.key(shared).map_or("", IdempotencyKey::as_str));
+        if self.key(shared).is_some() {
+            request = request.header(headers::IDEMPOTENCY_KEY, &*key);
+        }
+        if self.announces_keys {
+            request = request.header(headers::FERRY_SEALING, "true");
         }
         if self.retries > 0 {
             request = request.header(headers::FERRY_RETRIES, self.retries);
@@ -281,7 +300,7 @@ impl Call {
         if let Some(parent) = &self.traceparent {
             request = request.header(headers::TRACEPARENT, parent);
         }
-        if let Some(body) = &self.body {
+        if let Some(body) = body {
             request =
                 request.header("content-type", "application/json").body(body.get().to_owned());
         }

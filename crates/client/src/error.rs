@@ -1,9 +1,14 @@
+use std::fmt::Display;
 use std::io;
 use std::time::Duration;
 
 use ferry_api::Problem;
 use ferry_tls::rustls::{self, InvalidMessage};
 use ferry_types::IdempotencyKey;
+
+// `Error` can get no further variant, because programs match all of them.
+const UNAVAILABLE: &str = "a value is unavailable: ";
+const DAMAGED: &str = "a value is damaged: ";
 
 /// Reason why a request failed. Each variant says what the caller should do.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -39,12 +44,30 @@ pub enum Error {
         cause: Cause,
     },
     /// The configuration of the client is not valid, for example the URL of a server. Nothing was
-    /// sent.
+    /// sent. Or else a value is [unavailable](Self::is_unavailable) or [damaged](Self::is_damaged).
     #[error("{0}")]
     Invalid(String),
 }
 
 impl Error {
+    /// Returns true if this process lacks the key for a value, or its store is down. Retry later.
+    pub fn is_unavailable(&self) -> bool {
+        matches!(self, Self::Invalid(text) if text.starts_with(UNAVAILABLE))
+    }
+
+    /// Returns true if a sealed or stored value was changed or deleted. No retry can help.
+    pub fn is_damaged(&self) -> bool {
+        matches!(self, Self::Invalid(text) if text.starts_with(DAMAGED))
+    }
+
+    pub(crate) fn unavailable(reason: impl Display) -> Self {
+        Self::Invalid(format!("{UNAVAILABLE}{reason}"))
+    }
+
+    pub(crate) fn damaged(reason: impl Display) -> Self {
+        Self::Invalid(format!("{DAMAGED}{reason}"))
+    }
+
     pub(crate) fn has_code(&self, code: ferry_api::Code) -> bool {
         matches!(self, Self::Refused(problem) if problem.code == code)
     }

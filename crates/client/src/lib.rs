@@ -23,6 +23,8 @@
 //!    whole process. If the leader is among the servers, requests go to it.
 //! 5. Responses of newer nodes are understood: see [`api::read_response`]. [`Request::send_with_json`]
 //!    also returns their unknown parts. The settings of a queue keep them.
+//! 6. With [`SealingKeys`] or a [`ValueStore`], the nodes get envelopes in place of values. A response
+//!    keeps those that need the store or a missing key: see [`Request::with_all_values`].
 
 #![warn(missing_docs)]
 
@@ -34,6 +36,7 @@ mod attempt;
 mod backup;
 mod call;
 mod client;
+mod codec;
 mod error;
 mod exact;
 mod leader;
@@ -57,6 +60,7 @@ struct Manual;
 pub use api_key::read_api_key;
 pub use backup::Backup;
 pub use client::{Client, ClientBuilder};
+pub use codec::{SealingKeys, ValueStore};
 pub use error::{Cause, Error};
 pub use ferry_api as api;
 pub use ferry_api::Keys;

@@ -206,11 +206,11 @@ struct Writes<'a> {
 #[derive(Serialize)]
 struct Write<'a> {
     path: Cow<'a, str>,
-    idempotency_key: &'a str,
+    idempotency_key: Cow<'a, str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     traceparent: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    body: Option<&'a RawValue>,
+    body: Option<Cow<'a, RawValue>>,
 }
 
 /// A [`ferry_api::WritesResponse`] that copies nothing.
@@ -257,6 +257,7 @@ async fn send_together(
 fn write<'a>(prefix: &IdempotencyKey, (position, call): (u32, &'a Call)) -> Write<'a> {
     let Retry::WithKey(key) = &call.retry else { unreachable!("combinable writes have a key") };
     let numbered = || format!("{prefix}#{position}").parse().expect("generated keys are short");
+    let (idempotency_key, body) = call.encoded(key.get_or_init(numbered).as_str());
     Write {
         path: match call.query.is_empty() {
             true => call.path.as_str().into(),
@@ -265,9 +266,9 @@ fn write<'a>(prefix: &IdempotencyKey, (position, call): (u32, &'a Call)) -> Writ
                 format!("{}?{}", call.path, url.query().unwrap_or_default()).into()
             }
         },
-        idempotency_key: key.get_or_init(numbered).as_str(),
+        idempotency_key,
         traceparent: call.traceparent.as_deref(),
-        body: call.body.as_deref(),
+        body,
     }
 }
 

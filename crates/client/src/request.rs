@@ -11,6 +11,7 @@ use serde_json::value::RawValue;
 
 use crate::attempt::Success;
 use crate::call::{Call, Detail, Retry};
+use crate::codec::Opening;
 use crate::{Cause, Client, Error};
 
 /// A request that is sent when it is awaited.
@@ -139,6 +140,11 @@ impl<T: Response> Request<T> {
         self
     }
 
+    /// Also fetches the stored values of the response, and fails if a value cannot be opened.
+    pub fn with_all_values(self) -> Self {
+        Self { client: self.client.opening(Opening::Whole), ..self }
+    }
+
     /// Replaces the body of a write, for example to keep settings that this library does not know.
     pub fn json_body(mut self, body: Box<RawValue>) -> Self {
         (self.call.body, self.echo) = (Some(body), None);
@@ -181,11 +187,15 @@ impl<T: Response> Request<T> {
     }
 
     async fn send_and_read<U>(
-        self,
+        mut self,
         read_more: fn(&Success) -> Result<U, String>,
     ) -> Result<(T, U), Error> {
+        self.client.encode(&mut self.call).await?;
         let call = Arc::new(self.call);
-        let success = call.run(&self.client).await?;
+        let mut success = call.run(&self.client).await?;
+        if let Some(decoded) = self.client.decode(&success.body).await? {
+            success.body = decoded.into();
+        }
         let read_newer = |_| (self.read_newer)(&success.body).map_err(|error| error.to_string());
         let response = T::read(&success.body).or_else(read_newer);
         response.and_then(|response| Ok((response, read_more(&success)?))).map_err(|message| {

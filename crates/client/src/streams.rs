@@ -54,7 +54,8 @@ impl Client {
     /// The errors of [`Request::send`](crate::Request::send), and [`Error::Refused`] if the worker
     /// is not registered.
     pub async fn assignments(&self, worker: &WorkerName) -> Result<Assignments, Error> {
-        let call = self.call(routes::ASSIGNMENTS, Some(worker.as_str()));
+        let mut call = self.call(routes::ASSIGNMENTS, Some(worker.as_str()));
+        self.encode(&mut call).await?;
         let (response, server) = call.open(&self.shared).await?;
         Ok(Assignments { lines: Lines::new(self, &server, response, ASSIGNMENTS_SILENCE_MAX) })
     }
@@ -73,7 +74,8 @@ impl Client {
         let queue = queue.map(|queue| ("queue".to_owned(), queue.to_string()));
         let after_index = after.map(|index| ("after_index".to_owned(), index.to_string()));
         let query = queue.into_iter().chain(after_index).collect();
-        let call = Call { query, ..self.call(routes::FOLLOW_EVENTS, None) };
+        let mut call = Call { query, ..self.call(routes::FOLLOW_EVENTS, None) };
+        self.encode(&mut call).await?;
         let (response, server) = call.open(&self.shared).await?;
         let index = response.headers().get(FERRY_INDEX).and_then(|value| value.to_str().ok());
         let index = index.and_then(|index| index.parse().ok()).map(LogIndex::new);
@@ -98,6 +100,7 @@ impl Assignments {
             if line.trim_ascii().is_empty() {
                 continue;
             }
+            let line = self.lines.client.decode(&line).await?.map_or(line, Into::into);
             match self.lines.parse(&line) {
                 Err(_) if !has_fields(self.lines.parse_json(&line)?, TASK_FIELDS) => {}
                 task => return task.map(Some),
@@ -149,7 +152,8 @@ impl Events {
     async fn next_data(&mut self) -> Result<Option<Vec<u8>>, Error> {
         while let Some(line) = self.lines.next().await? {
             if let Some(data) = line.strip_prefix(b"data:").filter(|_| !self.is_named) {
-                return Ok(Some(data.to_vec()));
+                let decoded = self.lines.client.decode(data).await?;
+                return Ok(Some(decoded.map_or_else(|| data.to_vec(), Into::into)));
             }
             if let Some(name) = line.strip_prefix(b"event:") {
                 // `message` is the default name of server-sent events.

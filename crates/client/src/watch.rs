@@ -23,6 +23,8 @@ pub struct Watch {
     last_id: Option<String>,
     /// The id of the event that is being received.
     next_id: Option<String>,
+    /// That event, until its values are open.
+    unopened: Option<Box<RawValue>>,
     has_ended: bool,
     /// The events of a capture, which has no cluster.
     known: VecDeque<Box<RawValue>>,
@@ -32,7 +34,8 @@ impl Client {
     /// Watches the state, progress, steps, output and result of a task.
     pub fn watch(&self, task: TaskId) -> Watch {
         let (client, known) = (self.clone(), VecDeque::new());
-        Watch { client, task, lines: None, last_id: None, next_id: None, has_ended: false, known }
+        let (lines, last_id, next_id, unopened) = Default::default();
+        Watch { client, task, lines, last_id, next_id, unopened, has_ended: false, known }
     }
 }
 
@@ -40,7 +43,7 @@ impl Watch {
     /// Starts after the event with a [`last_id`](Self::last_id), or after the chunk with this number.
     #[must_use]
     pub fn after(self, id: impl Into<String>) -> Self {
-        Self { last_id: Some(id.into()), lines: None, ..self }
+        Self { last_id: Some(id.into()), lines: None, unopened: None, ..self }
     }
 
     pub(crate) fn with_events(self, events: impl Iterator<Item = WatchEvent>) -> Self {
@@ -76,15 +79,18 @@ impl Watch {
             end: bool,
         }
         while !self.has_ended {
+            if let Some(json) = &self.unopened {
+                let decoded = self.client.decode(json.get().as_bytes()).await?;
+                self.last_id = self.next_id.take().or(self.last_id.take());
+                self.has_ended = serde_json::from_str(json.get()).is_ok_and(|it: Last| it.end);
+                let decoded = decoded.and_then(|it| RawValue::from_string(it).ok());
+                return Ok(decoded.or(self.unopened.take()));
+            }
             let Some(line) = self.next_line().await? else { continue };
             if let Some(id) = line.strip_prefix(b"id:") {
                 self.next_id = Some(String::from_utf8_lossy(id.trim_ascii()).into_owned());
-            } else if let Some(Ok(json)) =
-                line.strip_prefix(b"data:").map(serde_json::from_slice::<Box<RawValue>>)
-            {
-                self.last_id = self.next_id.take().or(self.last_id.take());
-                self.has_ended = serde_json::from_str(json.get()).is_ok_and(|it: Last| it.end);
-                return Ok(Some(json));
+            } else if let Some(data) = line.strip_prefix(b"data:") {
+                self.unopened = serde_json::from_slice(data).ok();
             }
         }
         self.lines = None;

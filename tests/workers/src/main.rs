@@ -7,6 +7,7 @@ mod durable;
 mod follow;
 mod interpreter;
 mod jobs;
+mod sealed;
 mod shop;
 
 use std::error::Error;
@@ -32,6 +33,7 @@ async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["jobs", ref rest @ ..] => jobs::main(&queue, rest).await?,
+        ["sealed", ref rest @ ..] => sealed::main(&queue, rest).await?,
         ["durable"] => durable::main(&queue).await?,
         ["shop", "work", slots] => shop::main(&queue, slots.parse()?).await?,
         ["interpret", command] => interpreter::main(command).await?,
@@ -77,7 +79,7 @@ async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
         }
         _ => {
             return Err(
-                "expected jobs, durable, interpret, work, enqueue, call, listen or workflow".into(),
+                "expected jobs, sealed, durable, interpret, work, enqueue, call, listen or workflow".into(),
             );
         }
     }

@@ -23,10 +23,11 @@ use serde_json::value::RawValue;
 use crate::Keys;
 use crate::api_key::ApiKey;
 use crate::call::{Call, Detail, Retry};
+use crate::codec::{Codec, Opening};
 use crate::lookout::Lookout;
 use crate::retries::share_of;
 use crate::servers::Servers;
-use crate::{Error, Request};
+use crate::{Error, Request, SealingKeys, ValueStore};
 use connections::Connections;
 
 /// Maximum time to connect to one node.
@@ -36,6 +37,8 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
+    pub(crate) codec: Arc<Codec>,
+    pub(crate) opening: Opening,
 }
 
 /// State shared by all clones of a client.
@@ -67,6 +70,7 @@ pub struct ClientBuilder {
     try_timeout: Duration,
     has_stale_reads: bool,
     user_agent: String,
+    codec: Codec,
 }
 
 impl Default for ClientBuilder {
@@ -81,17 +85,18 @@ impl Default for ClientBuilder {
             try_timeout: Duration::from_secs(5),
             has_stale_reads: false,
             user_agent: USER_AGENT.to_owned(),
+            codec: Codec::default(),
         }
     }
 }
 
 impl ClientBuilder {
     /// Reads the variables that all of Ferry's clients use: `FERRY_SERVER` with URLs separated by
-    /// commas, `FERRY_API_KEY` or `FERRY_API_KEY_FILE`, and `FERRY_AUTHORITY`. The default servers
-    /// are those of `ferry dev`.
+    /// commas, `FERRY_API_KEY` or `FERRY_API_KEY_FILE`, `FERRY_AUTHORITY`,
+    /// `FERRY_SEALING_KEYS_FILE` and `FERRY_PREFIX`. The default servers are those of `ferry dev`.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the API key is malformed.
+    /// [`Error::Invalid`] if the API key or the file of sealing keys is malformed.
     pub fn from_env() -> Result<Self, Error> {
         let variable = |name| std::env::var(name).ok().filter(|text| !text.trim().is_empty());
         let servers = variable("FERRY_SERVER").unwrap_or_else(|| DEV_SERVERS.into());
@@ -100,6 +105,7 @@ impl ClientBuilder {
             api_key: api_key.map_err(|rule| Error::Invalid(format!("FERRY_API_KEY: {rule}")))?,
             api_key_file: variable("FERRY_API_KEY_FILE").map(Into::into),
             authority: variable("FERRY_AUTHORITY").map(Into::into),
+            codec: Codec::default().or_env(&Codec::default())?,
             ..Self::default()
         };
         Ok(builder.servers(servers.split(',').map(str::trim).filter(|url| !url.is_empty())))
@@ -182,11 +188,32 @@ impl ClientBuilder {
         self
     }
 
+    /// Seals all values, logs and errors with the first key.
+    #[must_use]
+    pub fn sealing_keys(mut self, keys: SealingKeys) -> Self {
+        self.codec.keys = Some(keys);
+        self
+    }
+
+    /// Sends values above 64 KiB to a store. They can then have up to 256 MiB.
+    #[must_use]
+    pub fn store(mut self, store: impl ValueStore) -> Self {
+        self.codec.store = Some(Arc::new(store));
+        self
+    }
+
+    /// Gives this copy of the program its own queues, schedules, workers and locks.
+    #[must_use]
+    pub fn prefix(mut self, prefix: &str) -> Self {
+        self.codec.set_prefix(prefix);
+        self
+    }
+
     /// Creates the client. It connects when the first request is sent.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if no server is given, or a URL, the authority or the API key is not
-    /// valid.
+    /// [`Error::Invalid`] if no server is given, or a URL, the authority, the API key or the
+    /// prefix is not valid.
     pub fn build(self) -> Result<Client, Error> {
         let Self { timeout, connect_timeout, try_timeout, has_stale_reads, .. } = self;
         let Self { servers, api_key, api_key_file, authority, .. } = self;
@@ -218,7 +245,8 @@ impl ClientBuilder {
             has_stale_reads,
             keys,
         };
-        Ok(Client { shared: Arc::new(shared) })
+        let codec = self.codec.checked()?;
+        Ok(Client { shared: Arc::new(shared), codec, opening: Opening::Inline })
     }
 }
 
@@ -287,6 +315,8 @@ impl Client {
             settles: false,
             query: Vec::new(),
             body: None,
+            encoding: None,
+            announces_keys: self.announces_keys(),
             retry: Retry::IfNotApplied,
             traceparent: None,
             wait: Duration::ZERO,

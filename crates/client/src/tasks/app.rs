@@ -17,7 +17,8 @@ use super::plan::Planned;
 use super::{
     Context, Definition, Options, QueueOptions, Run, Schedule, Step, TaskError, safe_name,
 };
-use crate::{Client, ClientBuilder, Error};
+use crate::codec::{Codec, Opening};
+use crate::{Client, ClientBuilder, Error, SealingKeys, ValueStore};
 
 type Hook = Arc<dyn Fn(Context, Run) -> Run + Send + Sync>;
 type ScheduledStep = Box<dyn FnOnce(&Declared) -> Result<Planned, Error> + Send>;
@@ -41,6 +42,7 @@ pub(super) struct Declared {
     pub(super) queues: BTreeMap<String, Value>,
     pub(super) schedules: BTreeMap<String, Value>,
     pub(super) name: String,
+    pub(super) codec: Arc<Codec>,
     hooks: Vec<Hook>,
 }
 
@@ -49,6 +51,7 @@ pub(super) struct Declared {
 pub struct AppBuilder<S> {
     state: S,
     client: Option<Client>,
+    codec: Codec,
     declared: Declared,
     tasks: Vec<Result<(String, DeclaredTask), Error>>,
     queues: Vec<(String, Value)>,
@@ -59,8 +62,8 @@ impl App {
     /// `queue` is the queue of tasks that name no other. Each attempt gets a clone of `state`.
     pub fn builder<S>(queue: &str, state: S) -> AppBuilder<S> {
         let declared = Declared { home: queue.into(), ..Declared::default() };
-        let (tasks, queues, schedules) = Default::default();
-        AppBuilder { state, client: None, declared, tasks, queues, schedules }
+        let (codec, tasks, queues, schedules) = Default::default();
+        AppBuilder { state, client: None, codec, declared, tasks, queues, schedules }
     }
 
     /// Returns the client, for the rest of the API.
@@ -78,9 +81,29 @@ impl App {
 }
 
 impl<S: Clone + Send + Sync + 'static> AppBuilder<S> {
-    /// Sets the client. The default is [`ClientBuilder::from_env`].
+    /// Sets the client. The default is [`ClientBuilder::from_env`]. The application gets its keys,
+    /// store and prefix. Where it has none, the variables of the environment still apply.
     pub fn client(self, client: Client) -> Self {
         Self { client: Some(client), ..self }
+    }
+
+    /// Seals all values, logs and errors with the first key. Default: `FERRY_SEALING_KEYS_FILE`.
+    pub fn sealing_keys(mut self, keys: SealingKeys) -> Self {
+        self.codec.keys = Some(keys);
+        self
+    }
+
+    /// Sends values above 64 KiB to a store. They can then have up to 256 MiB.
+    pub fn store(mut self, store: impl ValueStore) -> Self {
+        self.codec.store = Some(Arc::new(store));
+        self
+    }
+
+    /// Gives this copy of the program its own queues, schedules, workers and locks.
+    /// Default: `FERRY_PREFIX`.
+    pub fn prefix(mut self, prefix: &str) -> Self {
+        self.codec.set_prefix(prefix);
+        self
     }
 
     /// Sets options of all tasks.
@@ -133,7 +156,10 @@ impl<S: Clone + Send + Sync + 'static> AppBuilder<S> {
     /// # Errors
     /// `Invalid` for a name, an option or a variable of the environment that cannot work.
     pub fn build(self) -> Result<App, Error> {
-        let mut declared = self.declared;
+        let client = self.client.map_or_else(|| ClientBuilder::from_env()?.build(), Ok)?;
+        let codec = self.codec.or_env(&client.codec)?.checked()?;
+        let client = Client { codec: codec.clone(), opening: Opening::Inline, ..client };
+        let mut declared = Declared { codec, ..self.declared };
         for (name, fields) in self.queues {
             if declared.queues.insert(name.clone(), fields).is_some() {
                 let subject = format!("the queue {name}");
@@ -162,7 +188,6 @@ impl<S: Clone + Send + Sync + 'static> AppBuilder<S> {
                 return Err(invalid(&name, "there is a schedule with this name already"));
             }
         }
-        let client = self.client.map_or_else(|| ClientBuilder::from_env()?.build(), Ok)?;
         Ok(App { declared: Arc::new(declared), client, records: None })
     }
 }

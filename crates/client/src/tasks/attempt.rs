@@ -23,8 +23,12 @@ impl App {
             let function = self.declared.function(task.task_type.as_deref().unwrap_or_default())?;
             let input = match &self.records {
                 Some(records) => records.input_of(&task),
-                None => task.input(&self.client).await.map_err(TaskError::decline)?,
+                None => task.input(&self.client).await.map_err(|error| {
+                    let is_value = error.is_unavailable() || error.is_damaged();
+                    if is_value { TaskError::new(error) } else { TaskError::decline(error) }
+                })?,
             };
+            let codec = self.client.codec.clone();
             let task = Context {
                 task,
                 app: self,
@@ -35,7 +39,7 @@ impl App {
             };
             let result =
                 call_with_steps(task, phase, |task| Box::pin(call(function, task))).await?;
-            check_result(&result).map_err(TaskError::non_retryable)?;
+            check_result(&result, &codec).map_err(TaskError::non_retryable)?;
             Ok(result)
         };
         attempt.instrument(span).await

@@ -2,31 +2,37 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use ferry_api::{
-    Chunk, FailedTask, FailureTask, NewTask, OnDependencyFailure, Report, ReportDocument,
-    TaskDocument, TaskState, WatchEvent,
+    Chunk, FailedTask, FailureTask, NewTask, OnDependencyFailure, QueueSettings, Report,
+    ReportDocument, RetryPolicy, TaskDocument, TaskState, Wake, WatchEvent,
 };
-use ferry_types::limits::FAILURE_SUFFIX;
+use ferry_types::limits::{DELAY_MAX, FAILURE_SUFFIX};
 use ferry_types::{LeaseToken, QueueName, TaskId, Timestamp, WorkflowId};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::context::Ending;
 use super::definition::call_alone;
-use super::durable::Memory;
+use super::durable::{Memory, backoff_ms};
 use super::errors::{Decision, invalid};
 use super::plan::Plan;
 use super::{App, AppBuilder, Task, TaskError, lock};
 use crate::worker::RunningTask;
-use crate::{Client, Error, client};
+use crate::{Client, Error, SealingKeys, client};
 
-/// The jobs of a test. It knows no delays, retries, priorities, unique keys or limits.
+/// Number of retries in one `run`, beyond which a job is taken for one that fails for ever.
+const RETRIES_MAX: u32 = 10_000;
+
+/// The jobs of a test. It knows no delays, priorities, unique keys or limits.
 #[derive(Debug)]
 pub struct Capture {
     app: App,
     records: Arc<Records>,
+    has_retries: bool,
 }
 
 #[derive(Debug, Default)]
@@ -43,16 +49,28 @@ impl<S: Clone + Send + Sync + 'static> AppBuilder<S> {
     /// # Errors
     /// See [`build`](Self::build).
     pub fn capture(self) -> Result<(App, Capture), Error> {
-        let (unused, records) = (
-            Client::builder().server("http://captured.invalid").build()?,
-            Arc::<Records>::default(),
-        );
+        // The keys and the prefix of the environment do not apply.
+        let unused = Client::builder().sealing_keys(SealingKeys::default()).prefix("");
+        let unused = unused.server("http://captured.invalid").build()?;
+        let records = Arc::<Records>::default();
         let app = App { records: Some(records.clone()), ..self.client(unused).build()? };
-        Ok((app.clone(), Capture { app, records }))
+        Ok((app.clone(), Capture { app, records, has_retries: false }))
     }
 }
 
 impl Capture {
+    /// Makes a job that fails or snoozes run again as on a node, but without jitter. Only its last
+    /// error then reaches the test. By default, each job has one attempt.
+    #[must_use]
+    pub fn with_retries(self) -> Self {
+        Self { has_retries: true, ..self }
+    }
+
+    /// Returns the time that [`run`](Self::run) has skipped in sleeps, timeouts and backoffs.
+    pub fn elapsed(&self) -> Duration {
+        lock(&self.records.memory).now.saturating_since(Timestamp::default())
+    }
+
     /// Returns all jobs with their options and reports, in the order of their enqueue.
     pub fn jobs(&self) -> Vec<TaskDocument> {
         lock(&self.records.tasks).values().cloned().collect()
@@ -75,18 +93,20 @@ impl Capture {
     /// The first error of a function. Its job is dead, and the next call runs its failure handlers.
     /// The error of a child goes to its parent instead.
     pub async fn run(&self) -> Result<(), TaskError> {
+        let start_next = || self.records.start_next(|job| self.policy(job).0);
         let after_wait = || {
             self.records.wake_next();
-            self.records.start_next()
+            start_next()
         };
-        while let Some(job) = self.records.start_next().or_else(after_wait) {
+        let mut retries = 0..RETRIES_MAX;
+        while let Some(job) = start_next().or_else(after_wait) {
             // As in a worker, each attempt begins with the whole budget of the runtime.
             tokio::task::yield_now().await;
             let (id, earlier, task) = (job.id, job.report.clone(), RunningTask::new(job));
             let ending = self.app.clone().attempt(task.clone(), None, call_alone).await;
             if let Some(Report { progress, log, .. }) = task.report_after(earlier.as_ref()) {
                 let at = lock(&self.records.memory).now;
-                let report = Some(ReportDocument { attempt: 1, at, progress, log });
+                let report = Some(ReportDocument { attempt: task.attempt, at, progress, log });
                 lock(&self.records.tasks).entry(id).and_modify(|job| job.report = report);
             }
             self.records.keep_output(&task);
@@ -98,6 +118,13 @@ impl Capture {
                 self.records.suspend(id, timeout, wake);
                 continue;
             }
+            if let Some((delay, failures)) =
+                ending.as_ref().err().and_then(|it| self.retry(&task, it))
+                && retries.next().is_some()
+            {
+                self.records.postpone(id, delay, failures, ending);
+                continue;
+            }
             self.records.finish(id, ending.clone());
             match self.records.get(id) {
                 Ok(job) if job.parent.is_some() => lock(&self.records.memory).report(job),
@@ -106,9 +133,48 @@ impl Capture {
         }
         Ok(())
     }
+
+    /// Returns the number of attempts and the backoff: those of the job, or else of its queue.
+    fn policy(&self, job: &TaskDocument) -> (u32, RetryPolicy) {
+        let declared = self.app.declared.queues.get(job.queue.as_str());
+        let queue = declared.and_then(|it| QueueSettings::deserialize(it).ok()).unwrap_or_default();
+        let attempts = match job.failed {
+            _ if !self.has_retries => 1,
+            Some(_) => QueueSettings::default().max_attempts,
+            None => job.max_attempts.unwrap_or(queue.max_attempts),
+        };
+        (attempts, job.retry.unwrap_or(queue.retry))
+    }
+
+    /// Returns the wait before a job runs again, and its number of failed attempts.
+    fn retry(&self, job: &TaskDocument, error: &TaskError) -> Option<(Duration, u32)> {
+        let delay = match error.decision {
+            Decision::Snooze(delay) => return self.has_retries.then_some((delay, job.attempt - 1)),
+            Decision::RetryAfter(delay) => delay,
+            Decision::Retry | Decision::Unavailable => {
+                Duration::from_millis(backoff_ms(self.policy(job).1, job.attempt - 1) as u64)
+            }
+            Decision::Dead
+            | Decision::Final { .. }
+            | Decision::Decline
+            | Decision::Wait(..)
+            | Decision::StartOver => return None,
+        };
+        (!job.last_attempt).then_some((delay, job.attempt))
+    }
 }
 
 impl Records {
+    fn postpone(&self, id: TaskId, delay: Duration, failures: u32, ending: Ending) {
+        self.suspend(id, Some(delay.min(DELAY_MAX)), Wake::default());
+        lock(&self.memory).failures.insert(id, failures);
+        if let Some(job) = lock(&self.tasks).get_mut(&id).filter(|it| it.attempt == failures) {
+            job.last_error = ending.err().map(|it| it.text);
+            // The output of the next attempt outdates that of this one.
+            job.lease.iter_mut().for_each(|it| it.token = LeaseToken::new(it.token.get() + 1));
+        }
+    }
+
     fn keep_output(&self, task: &RunningTask) {
         let token = task.lease.as_ref().map_or(LeaseToken::new(0), |lease| lease.token);
         let mut output = lock(&self.output);
@@ -164,7 +230,7 @@ impl Records {
         Ok(dead.filter(|_| job.workflow.is_some() && job.state == TaskState::Ready).unwrap_or(job))
     }
 
-    fn start_next(&self) -> Option<TaskDocument> {
+    fn start_next(&self, attempts_max: impl Fn(&TaskDocument) -> u32) -> Option<TaskDocument> {
         let mut tasks = lock(&self.tasks);
         let has_succeeded = |id| tasks.get(id).is_none_or(|it| it.state == TaskState::Succeeded);
         let mut ready = tasks.values().filter(|job| job.state == TaskState::Ready);
@@ -175,11 +241,13 @@ impl Records {
             })?
             .id;
         let job = tasks.get_mut(&id)?;
-        (job.state, job.attempt, job.last_attempt) = (TaskState::Leased, 1, true);
+        job.attempt = lock(&self.memory).failures.get(&id).map_or(1, |it| it + 1);
+        (job.state, job.last_attempt) = (TaskState::Leased, job.attempt == attempts_max(job));
         Some(job.clone())
     }
 
     fn finish(&self, id: TaskId, ending: Ending) {
+        lock(&self.memory).failures.remove(&id);
         let mut tasks = lock(&self.tasks);
         let Some(job) = tasks.get_mut(&id) else { return };
         match ending {
@@ -223,7 +291,7 @@ impl Records {
         let mut failed = FailedTask::default();
         failed.cancelled = job.state == TaskState::Cancelled;
         (failed.id, failed.task_type, failed.attempt, failed.last_error) =
-            (Some(job.id), job.task_type.clone(), 1, job.last_error);
+            (Some(job.id), job.task_type.clone(), job.attempt.max(1), job.last_error);
         let own = job
             .task_type
             .filter(|_| job.undo || if failed.cancelled { job.on_cancel } else { job.on_failure })

@@ -36,6 +36,8 @@ pub(super) enum Decision {
     Dead,
     #[error("the job waits for a newer worker")]
     Decline,
+    #[error("the job waits for a key or for its store")]
+    Unavailable,
     /// A step has failed, and a plain retry cannot help. Its pass decides the rest.
     #[error("the job is not retried")]
     Final { failure: usize },
@@ -65,6 +67,12 @@ impl TaskError {
             failure = failure
                 .or_else(|| cause.downcast_ref::<RunFailed>()?.failure())
                 .or_else(|| cause.downcast_ref::<Self>()?.failure);
+            let of_job = || cause.downcast_ref().and_then(JobError::client_error);
+            match cause.downcast_ref::<Error>().or_else(of_job) {
+                Some(error) if error.is_unavailable() => decision = Decision::Unavailable,
+                Some(error) if error.is_damaged() => decision = Decision::Dead,
+                _ => {}
+            }
             match cause.downcast_ref() {
                 Some(found) => decision = *found,
                 None => texts.push(cause.to_string()),
@@ -117,6 +125,12 @@ pub enum JobError {
     /// A request has failed, or the result does not fit its type.
     #[error(transparent)]
     Client(#[from] Error),
+}
+
+impl JobError {
+    const fn client_error(&self) -> Option<&Error> {
+        if let Self::Client(error) = self { Some(error) } else { None }
+    }
 }
 
 fn reason(task: &TaskDocument) -> String {

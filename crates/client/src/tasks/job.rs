@@ -3,7 +3,7 @@
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use ferry_api::{Code, OldRecords, PageQuery, TaskDocument, TaskState};
+use ferry_api::{Code, Envelope, OldRecords, PageQuery, TaskDocument, TaskState};
 use ferry_types::limits::PAGE_MAX;
 use ferry_types::{TaskId, WorkflowId};
 use serde::de::DeserializeOwned;
@@ -11,6 +11,7 @@ use serde_json::value::RawValue;
 
 use super::errors::invalid;
 use super::{App, JobError};
+use crate::codec::Opening;
 use crate::unset::parse_value;
 use crate::{Error, Watch};
 
@@ -45,11 +46,13 @@ impl<O> Job<O> {
     where
         O: DeserializeOwned,
     {
-        let task = match &self.app.records {
+        let mut task = match &self.app.records {
             Some(records) => records.end(self.id)?,
             None => self.end().await?,
         };
         if task.state != TaskState::Succeeded {
+            // A payload was not fetched from the store.
+            task.payload.take_if(|it| Envelope::of_json(it.get().as_bytes()).is_some());
             return Err(JobError::Failed(Box::new(task)));
         }
         let result = parse_value(task.result.as_deref().map_or("null", RawValue::get));
@@ -60,13 +63,13 @@ impl<O> Job<O> {
     pub async fn status(&self) -> Result<TaskDocument, Error> {
         match &self.app.records {
             Some(records) => records.get(self.id),
-            None => self.app.client.task_result(self.id, Duration::ZERO).await,
+            None => self.app.client.task_result(self.id, Duration::ZERO).with_all_values().await,
         }
     }
 
     /// Follows the state, progress, steps, output and result of the job.
     pub fn watch(&self) -> Watch {
-        let watch = self.app.client.watch(self.id);
+        let watch = self.app.client.opening(Opening::Whole).watch(self.id);
         match &self.app.records {
             Some(records) => watch.with_events(records.events(self.id)),
             None => watch,
@@ -79,7 +82,8 @@ impl<O> Job<O> {
         if let Some(captured) = &self.app.records {
             return captured.cancel(self.id);
         }
-        let (client, task) = (&self.app.client, self.status().await?);
+        let client = &self.app.client;
+        let task = client.task_result(self.id, Duration::ZERO).await?;
         match task.workflow {
             _ if is_finished(&task) => Ok(false),
             Some(workflow) => was_allowed(client.cancel_workflow(workflow).await),
@@ -103,7 +107,8 @@ impl<O> Job<O> {
         if let Some(captured) = &self.app.records {
             return captured.retry_with(captured.end(self.id)?.id, records);
         }
-        let (client, task) = (&self.app.client, self.status().await?);
+        let client = &self.app.client;
+        let task = client.task_result(self.id, Duration::ZERO).await?;
         let dead = match task.workflow.filter(|_| task.state != TaskState::Dead) {
             Some(workflow) => self.dead_steps(workflow).await?,
             None => vec![self.id],
@@ -125,12 +130,12 @@ impl<O> Job<O> {
 
     /// Returns the finished job, or the dead step that stalls its workflow.
     async fn end(&self) -> Result<TaskDocument, Error> {
-        let client = &self.app.client;
+        let client = self.app.client.opening(Opening::Outcome);
         loop {
             let pause = tokio::time::sleep(PAUSE);
             let task = match client.task_result(self.id, WAIT).await {
                 Err(Error::Refused(problem)) if problem.code == Code::TooManyWaiters => {
-                    self.status().await?
+                    client.task_result(self.id, Duration::ZERO).await?
                 }
                 task => task?,
             };

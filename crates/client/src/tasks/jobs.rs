@@ -33,7 +33,7 @@ impl Jobs {
         let (mut found, mut query) = (Vec::new(), TasksQuery::from(self.filter.clone()));
         while found.len() < limit {
             query.limit = Some(PAGE_MAX.min(limit - found.len()));
-            let page = or_nothing(self.app.client()?.tasks(&query).await)?;
+            let page = or_nothing(self.app.client()?.tasks(&query).with_all_values().await)?;
             found.extend(page.tasks);
             query.page_token = page.next_page_token;
             if query.page_token.is_none() {

@@ -103,10 +103,12 @@ impl Declared {
         }
         let task: NewTask =
             serde_json::from_value(options.fields).map_err(|error| invalid(name, error))?;
-        let task = NewTask { payload: Some(payload), ..task };
+        let inline = if self.codec.stores(&payload) { Box::default() } else { payload.clone() };
         let now =
             Timestamp::default() + SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        task.clone().check(now).map_err(|field| invalid_option(name, &field))?;
+        let checked = NewTask { payload: Some(inline), ..task.clone() }.check(now);
+        checked.map_err(|field| invalid_option(name, &field))?;
+        let task = NewTask { payload: Some(payload), ..task };
         Ok(Planned { queue, task, earlier: Vec::new(), idempotency_key, traceparent })
     }
 }

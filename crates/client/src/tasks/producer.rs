@@ -78,7 +78,7 @@ async fn send(
     (workflow.name, workflow.on_failure) = (last.task.task_type.clone(), on_failure);
     (workflow.keep_results, workflow.wait_for_retry) = (true, true);
     // A node would close the connection, which leaves the outcome unknown.
-    if client::json(&workflow).get().len() > BODY_BYTES_MAX {
+    if client.codec.store.is_none() && client::json(&workflow).get().len() > BODY_BYTES_MAX {
         return Err(invalid(
             "the workflow",
             format!("it has more than {BODY_BYTES_MAX} bytes as JSON"),

@@ -86,8 +86,10 @@ impl RunningTask {
         let mut query = PageQuery { limit: Some(PAGE_ITEMS), page_token: None };
         loop {
             let page = match failed {
-                Some(workflow) => client.workflow_results(workflow, &query).await?,
-                None => client.lease_results(lease.id, &query).await?,
+                Some(workflow) => {
+                    client.workflow_results(workflow, &query).with_all_values().await?
+                }
+                None => client.lease_results(lease.id, &query).with_all_values().await?,
             };
             for item in page.results {
                 let name = item.task_ref.to_string();

@@ -43,7 +43,7 @@ use ferry_types::{QueueName, WorkerName};
 use tokio::sync::watch;
 use tokio::task::JoinError;
 
-use crate::call::RUNNING_LEASE;
+use crate::codec::Opening;
 use crate::{Client, Error};
 use main_loop::MainLoop;
 pub(crate) use registration::Registration;
@@ -91,7 +91,7 @@ impl From<Outcome> for Action {
     }
 }
 
-/// Event reported to the [listener](Worker::listener).
+/// Event reported to the [listener](Worker::listener). The payloads of its tasks are not opened.
 #[derive(Debug)]
 pub enum Event<'a> {
     /// A handler has started.
@@ -121,7 +121,7 @@ pub struct Worker {
     lease: Option<Duration>,
     wait: Duration,
     until_empty: bool,
-    /// The failure tasks that a worker with `until_empty` has left to others.
+    /// The tasks that a worker with `until_empty` has left to others.
     declined: Arc<Mutex<BTreeSet<TaskId>>>,
     /// True if each dequeue of a registered worker begins with another queue.
     takes_turns: bool,
@@ -132,7 +132,7 @@ impl Worker {
     /// Creates a worker for these queues, in order of preference.
     pub fn new(client: Client, queues: Vec<QueueName>) -> Self {
         Self {
-            client,
+            client: client.opening(Opening::Worker),
             queues,
             name: None,
             registration: None,
@@ -202,8 +202,8 @@ impl Worker {
         Self { wait, ..self }
     }
 
-    /// Makes the worker stop when its queues have no unfinished tasks but the failure tasks that it
-    /// has declined.
+    /// Makes the worker stop when its queues have no unfinished tasks but those that it has
+    /// declined as failure tasks, or for an unavailable value.
     #[must_use]
     pub fn until_empty(self) -> Self {
         Self { until_empty: true, ..self }
@@ -253,11 +253,14 @@ impl Worker {
         let lease = task.lease.as_ref()?.id;
         let task = RunningTask::new(task);
         self.report(Event::Started(&task));
-        let failed =
-            |text| Outcome::Failed(NackRequest { error: Some(text), ..Default::default() });
+        let (mut envelope, mut lacks_value) = (None, false);
         let work = async {
-            let handled = RUNNING_LEASE.scope(lease, async { handler(task.clone()).await });
-            catching_panic(handled).await.unwrap_or_else(failed)
+            let ended = self.run_opened(&task, lease, handler).await;
+            lacks_value = ended.is_err();
+            let failed = |error| (Outcome::Failed(settling::without_value(&error)), None);
+            let outcome;
+            (outcome, envelope) = ended.unwrap_or_else(failed);
+            outcome
         };
         let Some(outcome) = lease_renewal::run(&self.client, &task, work).await else {
             // Other tasks wait until the cluster knows that the handler has ended.
@@ -269,10 +272,10 @@ impl Worker {
             self.report(Event::LeaseLost(&task));
             return None;
         };
-        let outcome = outcome.within_limits();
+        let outcome = outcome.within_limits(&self.client.codec);
         self.report(Event::Handled(&task, &outcome));
         let is_declined = matches!(&outcome, Outcome::Failed(nack) if nack.decline_ms.is_some());
-        if self.until_empty && is_declined && task.failed.is_some() {
+        if self.until_empty && is_declined && (task.failed.is_some() || lacks_value) {
             self.declined().insert(task.id);
         }
         if matches!(outcome, Outcome::Released) {
@@ -293,7 +296,9 @@ impl Worker {
             }
         }
         let mut action = outcome.into();
-        if let Action::Release(release) = &mut action {
+        if let Action::Ack(ack) = &mut action {
+            ack.result = envelope.or(ack.result.take());
+        } else if let Action::Release(release) = &mut action {
             *release = *task.release();
             // A task that waits for nothing keeps its place and its key.
             release.wake.take_if(|it| release.delay_ms == 0 && *it == Wake::default());

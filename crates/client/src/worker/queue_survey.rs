@@ -68,7 +68,7 @@ impl Worker {
         self.declined.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns true if that many declined failure tasks still wait for another worker.
+    /// Returns true if that many declined tasks still wait for another worker.
     async fn are_all_declined(&self, unfinished: u64) -> Result<bool, Error> {
         let are_enough = || self.declined().len() as u64 >= unfinished;
         let declined = if are_enough() { self.declined().clone() } else { return Ok(false) };

@@ -14,6 +14,7 @@ use tokio::sync::{OnceCell, watch};
 
 use super::live::Live;
 use super::{Outcome, REPORT_TIMEOUT};
+use crate::codec::Key;
 use crate::{Client, Error, exact};
 
 /// A task whose handler runs. The handler can report its progress and its log, which are sent when
@@ -30,6 +31,8 @@ struct End {
     release: Mutex<ReleaseRequest>,
     start_over: Mutex<Option<StartOver>>,
     decline_ms: OnceLock<u64>,
+    /// The key that has sealed the payload.
+    key: OnceLock<Arc<Key>>,
     earlier_report: OnceCell<Option<ReportDocument>>,
     is_cancelled: AtomicBool,
     must_stop: AtomicBool,
@@ -42,6 +45,22 @@ impl RunningTask {
     /// Creates a task for a test of a handler. A [`Worker`](super::Worker) creates its own.
     pub fn new(document: TaskDocument) -> Self {
         Self { document: Arc::new(document), report: watch::Sender::default(), end: Arc::default() }
+    }
+
+    /// Returns the task for the handler.
+    pub(super) async fn opened(&self, client: &Client) -> Result<Self, Error> {
+        let payload = self.payload.as_deref().unwrap_or(RawValue::NULL);
+        let Some((payload, key)) = client.decode_payload(payload).await? else {
+            return Ok(self.clone());
+        };
+        let _ = key.map(|key| self.end.key.set(key));
+        let document = TaskDocument { payload: Some(payload), ..TaskDocument::clone(self) };
+        Ok(Self { document: Arc::new(document), ..self.clone() })
+    }
+
+    /// Hides a digest or the key of a branch, if the payload was sealed.
+    pub(crate) fn blind(&self, name: &str) -> String {
+        self.end.key.get().map_or_else(|| name.into(), |key| key.blind(name))
     }
 
     /// Reports the progress: any value whose JSON form has up to 1 KiB.

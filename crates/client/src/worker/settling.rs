@@ -12,15 +12,18 @@ use serde_json::value::RawValue;
 use tokio::sync::watch;
 
 use super::running_task::bounded_millis;
-use super::{Event, Outcome, Worker};
+use super::{Event, Outcome, RunningTask, Worker, catching_panic};
+use crate::call::RUNNING_LEASE;
+use crate::codec::Codec;
 use crate::{Error, Request};
 
 impl Outcome {
     /// Applies the size limits of the API. A node may close the connection during a request that is
     /// too large, and the worker would then repeat it for ever.
-    pub(super) fn within_limits(self) -> Self {
+    pub(super) fn within_limits(self, codec: &Codec) -> Self {
+        let check = |result| check_result(result, codec);
         match self {
-            Self::Done(ack) => match ack.result.as_deref().map_or(Ok(()), check_result) {
+            Self::Done(ack) => match ack.result.as_deref().map_or(Ok(()), check) {
                 Ok(()) => Self::Done(ack),
                 Err(error) => {
                     Self::Failed(NackRequest { report: ack.report, ..without_retry(error) })
@@ -37,9 +40,10 @@ impl Outcome {
     }
 }
 
-pub(crate) fn check_result(result: &RawValue) -> Result<(), String> {
+pub(crate) fn check_result(result: &RawValue, codec: &Codec) -> Result<(), String> {
     match result.get().len() {
         ..=PAYLOAD_BYTES_MAX => Ok(()),
+        _ if codec.stores(result) => Ok(()),
         bytes => Err(format!(
             "the result is too large: it has {bytes} bytes as JSON, and the limit is {PAYLOAD_BYTES_MAX}"
         )),
@@ -47,6 +51,25 @@ pub(crate) fn check_result(result: &RawValue) -> Result<(), String> {
 }
 
 impl Worker {
+    /// Opens the payload, runs the handler, and stores a large result. Also returns its envelope.
+    pub(super) async fn run_opened<F: Future<Output = Outcome>>(
+        &self,
+        task: &RunningTask,
+        lease: LeaseId,
+        handler: impl FnOnce(RunningTask) -> F,
+    ) -> Result<(Outcome, Option<Box<RawValue>>), Error> {
+        let task = task.opened(&self.client).await?;
+        let failed =
+            |text| Outcome::Failed(NackRequest { error: Some(text), ..Default::default() });
+        let handled = RUNNING_LEASE.scope(lease, async { handler(task).await });
+        let outcome = catching_panic(handled).await.unwrap_or_else(failed);
+        let Outcome::Done(AckRequest { result: Some(result), .. }) = &outcome else {
+            return Ok((outcome, None));
+        };
+        let envelope = self.client.encode_result(result).await?;
+        Ok((outcome, envelope))
+    }
+
     /// Sends a settlement until the cluster accepts or rejects it. A registered worker only reports
     /// a rejection. A plain one fails, and tries only once more when it is stopping.
     pub(super) async fn settle_with_retries(
@@ -150,6 +173,9 @@ impl Worker {
             }
             let _ = self.pause_before_retry(error).await;
         };
+        if error.is_unavailable() {
+            return Some(Settlement { lease, action: Action::Nack(without_value(&error)) });
+        }
         let dead = matches!(&error, Error::Refused(problem) if rejects_content(problem));
         let decline_ms = decline_ms.filter(|_| error.has_code(Code::Forbidden));
         let error = Some(format!("the task cannot start over: {error}"));
@@ -168,6 +194,12 @@ impl Worker {
 pub(super) fn unstarted(delay_ms: u64, error: Option<String>) -> Action {
     let (delay_ms, decline_ms) = (Some(delay_ms), Some(bounded_millis(Duration::MAX)));
     Action::Nack(NackRequest { error, delay_ms, decline_ms, ..NackRequest::default() })
+}
+
+/// Returns the end of an attempt whose value cannot be opened or stored.
+pub(super) fn without_value(error: &Error) -> NackRequest {
+    let decline_ms = error.is_unavailable().then(|| bounded_millis(Duration::MAX));
+    NackRequest { dead: decline_ms.is_none(), decline_ms, ..without_retry(error.to_string()) }
 }
 
 /// Returns true if a result or a report can be the cause of a rejection.

@@ -7,6 +7,7 @@ mod newer_node;
 mod outcomes;
 mod registered;
 mod rejections;
+mod retries;
 mod security;
 mod steps;
 mod tasks;

@@ -76,7 +76,7 @@ impl<S> Context<S> {
     ) -> impl Future<Output = Result<R, ChildFailed>> {
         let (ticket, Children { steps, is_summed, combine }) = (self.ticket(), children.into());
         async move {
-            let step = self.begin(ticket, name, Demand::Call(Call::new(steps, is_summed)));
+            let step = self.begin(ticket, name, Demand::Call(Call::new(steps, is_summed, self)));
             let outcomes =
                 step.ending().await.map_err(|it| ChildFailed::new(self.prefixed(name), it))?;
             let error = match results(name, &outcomes) {

@@ -204,7 +204,10 @@ impl Pass {
         self.prepare_start_over(error);
         match error.decision {
             Decision::Wait(..) => self.scheduler().note_output(),
-            Decision::Snooze(_) | Decision::Decline | Decision::StartOver => return Ok(()),
+            Decision::Snooze(_)
+            | Decision::Decline
+            | Decision::Unavailable
+            | Decision::StartOver => return Ok(()),
             Decision::Retry | Decision::RetryAfter(_) | Decision::Dead | Decision::Final { .. } => {
                 let mut scheduler = self.scheduler();
                 let name = scheduler.failures.name_of(error).map(|it| format!("the step {it:?}"));

@@ -74,7 +74,9 @@ impl<S> Context<S> {
             (Some(failed), Some(captured), _) => {
                 failed.id.map(|it| captured.list(it)).unwrap_or_default()
             }
-            (Some(_), None, Some(lease)) => self.app.client.failed_records(lease.id).await?,
+            (Some(_), None, Some(lease)) => {
+                self.app.client.failed_records(lease.id).with_all_values().await?
+            }
             _ => RecordList::default(),
         };
         let runs = History::new(list).steps.into_iter().filter(|it| it.0.method == Method::Run);

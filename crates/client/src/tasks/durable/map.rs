@@ -150,7 +150,7 @@ impl<S: Clone> Context<S> {
             while (limit == 0 || running.len() < limit)
                 && let Some((position, item)) = items.next()
             {
-                let branch = format!("{}{}/", map.prefix, keys[position]);
+                let branch = format!("{}{}/", map.prefix, self.blind(&keys[position]));
                 map.pass.change(|it| it.maps.branches.insert(branch.clone()));
                 let context = Self { branch: branch.clone(), ..self.clone() };
                 let work = BRANCH.sync_scope(branch.clone(), || function(context, item));

@@ -15,6 +15,7 @@ use super::step::{Pause, Phase};
 use super::step_id::StepId;
 use crate::tasks::steps::Input;
 use crate::tasks::{Step, TaskError};
+use crate::worker::RunningTask;
 
 /// The version of this program's code.
 pub(super) static CODE: LazyLock<Option<String>> = LazyLock::new(|| {
@@ -55,7 +56,7 @@ pub(super) enum Start {
 }
 
 impl Call {
-    pub(super) fn new(mut steps: Vec<Step<()>>, is_summed: bool) -> Self {
+    pub(super) fn new(mut steps: Vec<Step<()>>, is_summed: bool, job: &RunningTask) -> Self {
         fn input(step: &Step<()>) -> &str {
             if let Input::Own(Ok(json)) = &step.call.input { json.get() } else { "" }
         }
@@ -81,7 +82,7 @@ impl Call {
             let steps: Arc<[_]> =
                 [first].into_iter().chain(others).take(TASKS_PER_REQUEST_MAX).collect();
             let digest = digest(&steps.iter().map(text).collect::<Vec<_>>().join("\n"));
-            members.push(Member { steps, is_summed, digest, position: 0 });
+            members.push(Member { steps, is_summed, digest: job.blind(&digest), position: 0 });
         }
         Self { members, ..Self::default() }
     }

@@ -27,6 +27,8 @@ pub(in crate::tasks) struct Memory {
     /// By parent and number, the summed children that have not ended, and the sums of the others.
     sums: BTreeMap<(TaskId, u32), (usize, Sums)>,
     signal_keys: BTreeMap<String, TaskId>,
+    /// The number of failed attempts of each job that is retried.
+    pub(in crate::tasks) failures: BTreeMap<TaskId, u32>,
     pub(in crate::tasks) now: Timestamp,
 }
 
@@ -172,6 +174,7 @@ impl Records {
     pub(in crate::tasks) fn start_over(&self, task: TaskId, request: StartOver) {
         let (mut tasks, mut memory) = (lock(&self.tasks), lock(&self.memory));
         memory.numbers.retain(|child, _| tasks[child].parent != Some(task));
+        memory.failures.remove(&task);
         memory.sums.retain(|(parent, _), _| *parent != task);
         let records = memory.records.remove(&task).unwrap_or_default();
         let signals = records.into_iter().filter(|it| it.kind == RecordKind::Signal).zip(0..);

@@ -49,6 +49,7 @@ pub use map::MapOptions;
 pub(super) use memory::Memory;
 pub(super) use pass::Pass;
 pub use runs::StepRetry;
+pub(super) use runs::backoff_ms;
 pub use signals::Signal;
 
 impl<S> Context<S> {

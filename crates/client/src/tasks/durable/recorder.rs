@@ -95,7 +95,9 @@ impl Pass {
                 self.append(Vec::new()).await?;
             }
             query.after = Some(self.scheduler().history.next).filter(|it| *it > 0);
-            let read = |client: &Client, lease| client.select_records(lease, &query).linearizable();
+            let read = |client: &Client, lease| {
+                client.select_records(lease, &query).linearizable().with_all_values()
+            };
             list = self.repeat(read, &[]).await.map_err(rejected)?;
         }
         let clock = Clock {

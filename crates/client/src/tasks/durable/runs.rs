@@ -58,9 +58,7 @@ impl StepRetry {
         if let Decision::RetryAfter(delay) = error.decision {
             return Some(delay);
         }
-        let RetryPolicy { initial_ms, multiplier, max_ms, jitter } = self.policy;
-        let growth = multiplier.powf(earlier_tries.into()).min(f64::MAX);
-        let ms = (initial_ms as f64 * growth).min(max_ms as f64);
+        let (ms, jitter) = (backoff_ms(self.policy, earlier_tries), self.policy.jitter);
         let share = f64::from(i32::from_ne_bytes(random())) / f64::from(i32::MAX);
         Some(Duration::from_millis((ms * (1.0 + jitter * share)).round() as u64))
     }
@@ -228,7 +226,7 @@ impl Handle<'_> {
         failed_tries: u32,
         ms: u64,
     ) -> Result<(), TaskError> {
-        if let Decision::Snooze(_) = error.decision {
+        if let Decision::Snooze(_) | Decision::Unavailable = error.decision {
             return Err(error);
         }
         error.text.truncate(error.text.floor_char_boundary(ERROR_BYTES_MAX));
@@ -267,10 +265,18 @@ impl Handle<'_> {
 
     fn store(&self, mut record: NewRecord, duration_ms: u64) -> Result<(), TaskError> {
         record.duration_ms = Some(duration_ms);
+        let large = record.value.take_if(|it| self.pass.app.client.codec.stores(it));
         record.check().map_err(|field| unrecordable(format!("{:?}: {field}", record.name)))?;
+        record.value = record.value.or(large);
         self.pass.change(|it| it.store(self.ticket, record));
         Ok(())
     }
+}
+
+/// Returns a wait without its jitter.
+pub(in crate::tasks) fn backoff_ms(policy: RetryPolicy, earlier_tries: u32) -> f64 {
+    let growth = policy.multiplier.powf(earlier_tries.into()).min(f64::MAX);
+    (policy.initial_ms as f64 * growth).min(policy.max_ms as f64)
 }
 
 fn random<const N: usize>() -> [u8; N] {

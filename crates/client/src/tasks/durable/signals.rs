@@ -29,7 +29,7 @@ impl<O> Job<O> {
     /// Sends a signal, which may come before its wait. Returns false if the job has finished and is
     /// not dead.
     pub async fn signal(&self, name: &str, value: impl Serialize) -> Result<bool, Error> {
-        self.send_signal(request(name, value, None)?, None).await
+        self.send_signal(request(&self.app, name, value, None)?, None).await
     }
 
     /// Like [`signal`](Self::signal), but a repeat with the same key sends no second signal.
@@ -39,7 +39,7 @@ impl<O> Job<O> {
         value: impl Serialize,
         key: &IdempotencyKey,
     ) -> Result<bool, Error> {
-        self.send_signal(request(name, value, None)?, Some(key)).await
+        self.send_signal(request(&self.app, name, value, None)?, Some(key)).await
     }
 
     async fn send_signal(
@@ -69,7 +69,7 @@ impl App {
         name: &str,
         value: impl Serialize,
     ) -> Result<bool, Error> {
-        self.send_signal(&task.name, request(name, value, Some(unique))?, None).await
+        self.send_signal(&task.name, request(self, name, value, Some(unique))?, None).await
     }
 
     /// Like [`signal`](Self::signal), but a repeat with the same key sends no second signal.
@@ -81,7 +81,7 @@ impl App {
         value: impl Serialize,
         key: &IdempotencyKey,
     ) -> Result<bool, Error> {
-        self.send_signal(&task.name, request(name, value, Some(unique))?, Some(key)).await
+        self.send_signal(&task.name, request(self, name, value, Some(unique))?, Some(key)).await
     }
 
     async fn send_signal(
@@ -105,6 +105,7 @@ impl App {
 }
 
 fn request(
+    app: &App,
     name: &str,
     value: impl Serialize,
     unique: Option<&str>,
@@ -112,7 +113,9 @@ fn request(
     let value = exact::write(&value).map_err(|error| invalid("the signal", error))?;
     let mut signal = SignalRequest::new(name, Some(value));
     signal.unique = unique.map(Into::into);
+    let large = signal.value.take_if(|it| app.client.codec.stores(it));
     signal.check().map_err(|field| invalid("the signal", field))?;
+    signal.value = signal.value.or(large);
     Ok(signal)
 }
 

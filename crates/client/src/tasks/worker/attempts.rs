@@ -101,6 +101,7 @@ impl Attempts {
             Decision::Decline if !self.deploy_wait.is_zero() => {
                 return task.decline(text, self.deploy_wait);
             }
+            Decision::Unavailable => return task.decline(text, Duration::MAX),
             Decision::RetryAfter(delay) => Some(bounded_millis(delay)),
             Decision::Retry | Decision::Dead | Decision::Final { .. } | Decision::Decline => None,
         };

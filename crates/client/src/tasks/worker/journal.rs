@@ -41,7 +41,7 @@ pub enum EventName {
 pub struct JobEvent {
     /// The way in which it has ended.
     pub name: EventName,
-    /// The job, with its payload.
+    /// The job, with its payload if that could be opened.
     pub task: RunningTask,
     /// The error with its causes, or the reason of an interruption.
     pub error: Option<String>,
@@ -82,6 +82,11 @@ impl Journal {
                 self.change(lease_of(task), |it| it.result.clone_from(&ack.result))
             }
             Event::Handled(task, Outcome::Failed(nack)) => {
+                // No attempt has begun if the payload cannot be opened.
+                if lease_of(task).is_some_and(|it| !lock(&self.open).contains_key(&it)) {
+                    let task = TaskDocument { payload: None, ..TaskDocument::clone(task) };
+                    self.begin(&RunningTask::new(task), Duration::MAX);
+                }
                 self.change(lease_of(task), |it| it.error.clone_from(&nack.error))
             }
             // The worker now fails the attempt with this reason.

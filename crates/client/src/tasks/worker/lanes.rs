@@ -158,10 +158,11 @@ impl Worker {
         settings.check().map_err(|field| invalid_option("the worker", &field))?;
         let mut name =
             queue.map_or_else(|| self.name.clone(), |queue| format!("{}.{queue}", self.name));
-        if name.len() > WorkerName::BYTES_MAX {
+        let bytes_max = WorkerName::BYTES_MAX - self.app.client.codec.prefix().len();
+        if name.len() > bytes_max {
             let digest = Sha256::digest(format!("\"{name}\""));
             let digest: String = digest[..5].iter().map(|byte| format!("{byte:02x}")).collect();
-            name = format!("{name:.*}.{digest}", WorkerName::BYTES_MAX - 11);
+            name = format!("{name:.*}.{digest}", bytes_max - 11);
         }
         let name = name.parse().map_err(|rule| invalid("the worker", rule))?;
         Ok(Registration::new(name, settings))
