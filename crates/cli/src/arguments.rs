@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 use ferry_api::Secret;
-use ferry_client::{Cause, Client, ClientBuilder, read_api_key};
+use ferry_client::{Cause, Client, ClientBuilder, SealingKeys, read_api_key};
 
 use crate::bench::Bench;
 use crate::bridges::{Push, Relay};
@@ -108,6 +108,12 @@ pub(crate) struct Global {
     /// File with the API key [default: the key in FERRY_API_KEY, or the file in FERRY_API_KEY_FILE]
     #[arg(long, global = true, value_name = "FILE", help_heading = "Global options")]
     api_key_file: Option<PathBuf>,
+    /// File with the keys that seal and open values [default: the file in FERRY_SEALING_KEYS_FILE]
+    #[arg(long, global = true, value_name = "FILE", help_heading = "Global options")]
+    sealing_keys_file: Option<PathBuf>,
+    /// Set for a command that passes envelopes on: true if its target has their keys.
+    #[arg(skip)]
+    pub(crate) passes_envelopes: Option<bool>,
     /// Print JSON, one document per line
     #[arg(long, global = true, help_heading = "Global options")]
     json: bool,
@@ -195,18 +201,18 @@ impl Global {
 
     /// Returns a client for short requests.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        Ok(self.builder(self.servers(), TIMEOUT)?.build()?)
+        self.build(self.builder(self.servers(), TIMEOUT)?)
     }
 
     /// Returns a client for short requests to one node. It does not wait for a node that is down.
     pub(crate) fn client_of(&self, url: &str) -> Result<Client, Failure> {
-        Ok(self.builder(&[url.to_owned()], TIMEOUT)?.connect_timeout(CONNECT_TIMEOUT).build()?)
+        self.build(self.builder(&[url.to_owned()], TIMEOUT)?.connect_timeout(CONNECT_TIMEOUT))
     }
 
     /// Returns a client for long operations. It has a longer timeout and learns the addresses of
     /// all nodes, so it still works if the nodes in `--server` fail. Fails if none can be reached.
     pub(crate) async fn bulk_client(&self) -> Result<Client, Failure> {
-        let client = self.builder(self.servers(), BULK_TIMEOUT)?.build()?;
+        let client = self.build(self.builder(self.servers(), BULK_TIMEOUT)?)?;
         match client.learn_servers().await {
             Ok(()) => Ok(client),
             Err(error) if matches!(error.last_failure(), Some(Cause::Unreachable { .. })) => {
@@ -264,6 +270,16 @@ impl Global {
         Ok(builder.timeout(limit(timeout)).connect_timeout(limit(CONNECT_TIMEOUT)))
     }
 
+    /// Adds the sealing keys. `FERRY_PREFIX` does not apply, because operators need the real names.
+    fn build(&self, builder: ClientBuilder) -> Result<Client, Failure> {
+        if let Some(announces_keys) = self.passes_envelopes {
+            return Ok(builder.build()?.passing_envelopes(announces_keys));
+        }
+        let default = || variable("FERRY_SEALING_KEYS_FILE").map(Into::into);
+        let keys = self.sealing_keys_file.clone().or_else(default).map(SealingKeys::read);
+        Ok(builder.sealing_keys(keys.transpose()?.unwrap_or_default()).build()?)
+    }
+
     /// Returns the settings of a client with the API key and the authority.
     pub(crate) fn credentials(&self) -> Result<ClientBuilder, Failure> {
         let mut builder =
@@ -287,6 +303,16 @@ fn variable(name: &str) -> Option<OsString> {
 }
 
 impl ClientCommand {
+    /// Returns the value for [`Global::passes_envelopes`].
+    pub(crate) const fn passes_envelopes(&self) -> Option<bool> {
+        if let Self::Push(push) = self {
+            return Some(push.sealed);
+        }
+        let passes =
+            matches!(self, Self::Relay(_) | Self::Backup(_) | Self::Export(_) | Self::Import(_));
+        if passes { Some(false) } else { None }
+    }
+
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         match self {
             Self::Dev(dev) => dev.run(global.output()).await,

@@ -85,7 +85,7 @@ fn exit(code: u8) -> ! {
     unsafe { nix::libc::_exit(code.into()) }
 }
 
-fn run(Arguments { global, command }: Arguments) -> Result<(), Failure> {
+fn run(Arguments { mut global, command }: Arguments) -> Result<(), Failure> {
     let command = match command {
         Command::Serve(serve) => {
             ferry_system::files::keep_new_files_private();
@@ -102,6 +102,7 @@ fn run(Arguments { global, command }: Arguments) -> Result<(), Failure> {
         Command::ManPages(pages) => return pages.run(),
         Command::Client(command) => command,
     };
+    global.passes_envelopes = command.passes_envelopes();
     // `ferry dev` and `ferry bench` need a single thread: the kernel kills their child processes
     // when the thread that started them ends, and the main thread lives as long as the process.
     // Exports and imports work on their files while a second thread runs the next request.

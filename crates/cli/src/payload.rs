@@ -1,8 +1,9 @@
 //! Conversion of payloads and results between text and JSON.
 
-use ferry_api::{TaskDocument, raw_json};
+use ferry_api::{Envelope, TaskDocument, raw_json};
 use serde_json::value::RawValue;
 
+use crate::document::one_line;
 use crate::failure::Failure;
 use crate::{input, output};
 
@@ -26,9 +27,25 @@ pub(crate) fn argument(text: &str) -> Result<Box<RawValue>, Failure> {
     })
 }
 
+/// Returns a value on one line, or the description of its envelope.
+pub(crate) fn shown(json: &RawValue) -> String {
+    Envelope::of_json(json.get().as_bytes())
+        .map_or_else(|| one_line(json.get()), |it| it.to_string())
+}
+
+/// Returns a line of a log, or the description of its envelope.
+pub(crate) fn shown_line(line: &str) -> String {
+    Envelope::of_line(line).map_or_else(|| line.to_owned(), |it| it.to_string())
+}
+
 /// Returns the beginning of a task's payload on one line, for tables.
 pub(crate) fn summary(task: &TaskDocument) -> String {
     const CHARACTERS_MAX: usize = 60;
+    if let Some(envelope) =
+        task.payload.as_ref().and_then(|it| Envelope::of_json(it.get().as_bytes()))
+    {
+        return envelope.to_string();
+    }
     let text = match (&task.payload, &task.payload_base64) {
         (Some(json), _) => json.get(),
         (None, Some(base64)) => base64,

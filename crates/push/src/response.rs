@@ -3,7 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use ferry_api::{
-    AckRequest, InvalidField, NackRequest, ReleaseRequest, Report, StartOver, Wake, payload_check,
+    AckRequest, Envelope, InvalidField, NackRequest, ReleaseRequest, Report, StartOver, Wake,
+    payload_check,
 };
 use ferry_client::worker::{Outcome, RunningTask};
 use ferry_types::limits::{ERROR_BYTES_MAX, PAYLOAD_BYTES_MAX};
@@ -27,6 +28,11 @@ const SECRET_BYTES_MIN: usize = 6;
 /// Nesting of a result that leaves three levels for the request around it.
 const RESULT_DEPTH_MAX: usize = 61;
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
+
+/// Returns true for a sealed value. Nothing from a response may be readable in a task with such a payload.
+pub(crate) fn is_sealed(value: Option<&RawValue>) -> bool {
+    value.and_then(|it| Envelope::of_json(it.get().as_bytes())?.key).is_some()
+}
 
 pub(crate) struct Response {
     pub(crate) status: StatusCode,
@@ -139,6 +145,10 @@ impl Response {
     /// Only a body that is not meant as JSON may be dropped.
     fn plain_outcome(&self, task: &RunningTask) -> Outcome {
         let result = match self.result() {
+            Ok(Some(result)) if is_sealed(task.payload.as_deref()) && !is_sealed(Some(&result)) => {
+                task.log("the response was dropped, and is not the result: it is not sealed");
+                None
+            }
             Ok(result) => result,
             Err(reason) if self.has_type("json") => {
                 let error =

@@ -134,6 +134,7 @@ mod command_line {
     mod messages;
     mod packaging;
     mod prove;
+    mod sealing;
     mod setup;
     mod values;
 }

@@ -30,6 +30,10 @@ const CLIENT_VARIABLES: &[(&str, &str)] = &[
         "FERRY_API_KEY_FILE",
         "File with that secret, unless `--api-key-file` or `FERRY_API_KEY` is given.",
     ),
+    (
+        "FERRY_SEALING_KEYS_FILE",
+        "File with the sealing keys, unless `--sealing-keys-file` is given.",
+    ),
 ];
 
 /// The variables that `ferry work` sets for its command.

@@ -66,6 +66,9 @@ pub(crate) struct Push {
     /// Fail an attempt whose response has no Ferry-Action, which the handlers of the libraries send
     #[arg(long)]
     require_action: bool,
+    /// Also serve sealed queues; the target must open and seal the values with its own keys
+    #[arg(long)]
+    pub(crate) sealed: bool,
     /// Maximum number of requests at once
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = value_parser!(u16).range(1..=10_000))]
     concurrency: u16,

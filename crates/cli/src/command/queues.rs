@@ -1,4 +1,5 @@
 mod keys;
+mod prefix;
 mod settings;
 mod table;
 
@@ -33,7 +34,8 @@ use table::table;
   ferry queues keys mail
   ferry queues redrive mail --error timeout --dry-run
   ferry queues purge mail dead
-  ferry queues delete mail --force")]
+  ferry queues delete mail --force
+  ferry queues delete --prefix pr-42 --force")]
 pub(crate) struct Queues {
     #[command(subcommand)]
     action: Option<Action>,
@@ -104,7 +106,11 @@ enum Action {
     /// Delete a queue that has no unfinished or dead tasks
     Delete {
         /// Queue name
-        queue: QueueName,
+        #[arg(required_unless_present = "prefix")]
+        queue: Option<QueueName>,
+        /// Delete all queues that begin with this prefix and a dot, with their schedules and limits
+        #[arg(long, conflicts_with = "queue", value_parser = prefix::with_dot)]
+        prefix: Option<String>,
         /// Delete the queue together with its tasks; tasks of other queues that wait for them are
         /// cancelled
         #[arg(long)]
@@ -173,7 +179,13 @@ impl Queues {
                     )
                 })
             }
-            Action::Delete { queue, force } => delete(&client, &queue, force).await,
+            Action::Delete { queue: Some(queue), force, .. } => {
+                delete(&client, &queue, force).await
+            }
+            Action::Delete { queue: None, prefix, force } => {
+                let prefix = prefix.expect("the command line requires a queue or a prefix");
+                prefix::delete(&client, &prefix, force).await
+            }
         }
     }
 }

@@ -128,8 +128,13 @@ impl Schedules {
             }
             Action::Show { schedule } => output.show_response(client.schedule(&schedule)).await,
             Action::Put(put) => {
-                let stored = client.schedule(&put.schedule);
-                let settings = put.over(fields_if_found(stored, Code::ScheduleNotFound).await?)?;
+                let passing = client.passing_envelopes(false);
+                let stored = passing.schedule(&put.schedule);
+                let stored = fields_if_found(stored, Code::ScheduleNotFound).await?;
+                // A payload that stays needs no key, and must not get a second envelope.
+                let keeps_payload = put.payload.is_none() && stored.get("task").is_some();
+                let client = if keeps_payload { passing } else { client };
+                let settings = put.over(stored)?;
                 output.show_indented(&write(&client, &put.schedule, settings).await?)
             }
             Action::Pause { schedule } => {

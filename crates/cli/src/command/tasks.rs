@@ -7,7 +7,7 @@ mod watch;
 use std::io::{self, IsTerminal};
 
 use clap::{Args, Subcommand};
-use ferry_api::{TaskAction, TaskDocument, TaskOrder, TasksQuery, error_text};
+use ferry_api::{Envelope, TaskAction, TaskDocument, TaskOrder, TasksQuery, error_text};
 use ferry_client::Client;
 use ferry_types::{QueueName, TaskId, limits};
 
@@ -150,7 +150,7 @@ impl Tasks {
                 if global.output().json || !io::stdout().is_terminal() {
                     return global.output().show_indented(&task);
                 }
-                global.output().text(&with_error_as_text(&task))?;
+                global.output().text(&with_descriptions(with_error_as_text(&task), &task))?;
                 let paragraphs = durable::describe(&client, &task, durable::SHOWN_MAX).await?;
                 paragraphs.iter().try_for_each(|text| global.output().text(&format!("\n{text}")))
             }
@@ -219,6 +219,16 @@ fn with_error_as_text(task: &Document<TaskDocument>) -> String {
     format!("{}\n\nLast error:\n{}", indent(&fields), error_text(error))
 }
 
+/// Replaces the envelopes in the text of a task with their descriptions.
+fn with_descriptions(text: String, task: &TaskDocument) -> String {
+    let progress = task.report.as_ref().and_then(|it| it.progress.as_ref());
+    let values = task.payload.iter().chain(&task.result).chain(progress).map(|it| it.get());
+    let values = values.filter_map(|it| Some((it, Envelope::of_json(it.as_bytes())?)));
+    let log = task.report.iter().flat_map(|it| &it.log);
+    let lines = log.filter_map(|it| Some((it.as_str(), Envelope::of_line(it)?)));
+    values.chain(lines).fold(text, |text, (old, envelope)| text.replace(old, &envelope.to_string()))
+}
+
 /// Returns the next `count` tasks, or fewer at the end of the list. May send several requests,
 /// because a page with large payloads can have fewer tasks than requested even if more follow.
 async fn next_tasks(
@@ -233,6 +243,11 @@ async fn next_tasks(
         tasks.extend(page.items("tasks")?);
         if let Some(since) = page.complete_since.filter(|_| query.page_token.is_none()) {
             eprintln!("a full disk has removed tasks that finished before {since}");
+        }
+        if page.skips_sealed && query.page_token.is_none() {
+            eprintln!(
+                "the search cannot read sealed values, so it may miss tasks of sealed queues"
+            );
         }
         query.page_token = page.next_page_token.clone();
         if tasks.len() >= count || query.page_token.is_none() {

@@ -179,14 +179,14 @@ fn table(tasks: &[Document<GraphTask>]) -> String {
 fn results(outcomes: &[Document<WorkflowResult>]) -> String {
     let mut table = Table::new(&["REF", "TASK", "STATE", "RESULT OR ERROR"]);
     for outcome in outcomes {
-        let result = outcome.result.as_ref().map(|json| json.get());
+        let result = outcome.result.as_deref().map(crate::payload::shown);
         let error = outcome.last_error.as_deref().map(ferry_api::error_summary);
-        let text = result.or(error.as_deref()).unwrap_or_default();
+        let text = result.or(error).unwrap_or_default();
         table.row(vec![
             outcome.task_ref.to_string(),
             outcome.id.to_string(),
             outcome.word("state"),
-            output::shorten(text, CELL_CHARACTERS_MAX),
+            output::shorten(&text, CELL_CHARACTERS_MAX),
         ]);
     }
     table.into_text()

@@ -8,7 +8,7 @@ use ferry_client::worker::{Outcome, RunningTask};
 use ferry_types::limits::DELAY_MAX;
 
 use super::Pusher;
-use crate::response::Response;
+use crate::response::{Response, is_sealed};
 use crate::throttle::Health;
 
 /// The backoff after a lost lease doubles from one unit to this number. `--decline-for` has 3,600
@@ -29,6 +29,12 @@ impl Pusher {
         match response.outcome(task) {
             Ok(outcome) => (Health::Working, outcome),
             Err(rule) => {
+                // The rule can quote the body.
+                let rule = if is_sealed(task.payload.as_deref()) {
+                    "(not shown for a sealed task)"
+                } else {
+                    &rule
+                };
                 let error = format!("the Ferry-Action of the response is invalid: {rule}");
                 (Health::Failing, Outcome::Failed(nack(error)))
             }
@@ -42,7 +48,10 @@ impl Pusher {
         // The words include the token of `Bearer TOKEN`, and the values of cookies.
         let values = headers.values().filter_map(|value| value.to_str().ok());
         secrets.extend(values.flat_map(|value| value.split([' ', ';', ',', '='])).map(Into::into));
-        let failure = nack(response.error(&secrets));
+        let failure = nack(match is_sealed(task.payload.as_deref()) {
+            true => format!("HTTP {status}"),
+            false => response.error(&secrets),
+        });
         if self.options.dead_on.contains(&status) {
             return (Health::Unknown, Outcome::Failed(NackRequest { dead: true, ..failure }));
         }

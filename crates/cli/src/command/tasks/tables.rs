@@ -3,7 +3,7 @@
 use ferry_api::{HistoryItem, ReportDocument, TaskDocument, TaskState, error_summary, error_text};
 use ferry_dashboard::timeline::due_without_timeout;
 
-use crate::document::{Document, one_line};
+use crate::document::Document;
 use crate::output::{self, Table, cell};
 use crate::payload;
 
@@ -13,10 +13,15 @@ pub(super) fn logs(reports: &[Document<ReportDocument>]) -> String {
         let has_restarted =
             std::mem::replace(&mut previous, report.attempt) > report.attempt.saturating_sub(1);
         let restart = if has_restarted { " after a new start" } else { "" };
-        let progress =
-            report.progress.as_ref().map(|it| format!(", progress {it}")).unwrap_or_default();
+        let progress = report
+            .progress
+            .as_ref()
+            .map(|it| format!(", progress {}", payload::shown(it)))
+            .unwrap_or_default();
         let head = format!("Attempt {}{restart}, until {}{progress}", report.attempt, report.at);
-        let lines = [head].into_iter().chain(report.log.iter().map(|line| format!("  {line}")));
+        let lines = [head]
+            .into_iter()
+            .chain(report.log.iter().map(|line| format!("  {}", payload::shown_line(line))));
         error_text(&lines.collect::<Vec<_>>().join("\n"))
     };
     reports.iter().map(paragraph).collect::<Vec<_>>().join("\n\n")
@@ -89,7 +94,7 @@ fn progress(task: &Document<TaskDocument>) -> String {
     const CHARACTERS_MAX: usize = 20;
     let report = task.report.as_ref().filter(|report| report.attempt == task.attempt);
     let progress = report.and_then(|report| report.progress.as_ref());
-    progress.map(|json| output::shorten(&one_line(json.get()), CHARACTERS_MAX)).unwrap_or_default()
+    progress.map(|json| output::shorten(&payload::shown(json), CHARACTERS_MAX)).unwrap_or_default()
 }
 
 fn error(task: &Document<TaskDocument>) -> String {

@@ -12,8 +12,8 @@ use ferry_client::Client;
 use ferry_types::TaskId;
 
 use crate::arguments::Global;
-use crate::document::one_line;
 use crate::failure::Failure;
+use crate::payload::shown;
 
 #[derive(Debug, Args)]
 pub(super) struct Watch {
@@ -102,7 +102,7 @@ impl Printer {
             self.note(&format!("{subject} starts again, which outdates its earlier output"))?;
         }
         let json = chunk.value.get();
-        let text = serde_json::from_str(json).unwrap_or_else(|_| one_line(json) + "\n");
+        let text = serde_json::from_str(json).unwrap_or_else(|_| shown(&chunk.value) + "\n");
         self.is_in_line = text.chars().last().map_or(self.is_in_line, |last| last != '\n');
         let mut stdout = io::stdout().lock();
         stdout.write_all(escape_lines(&text).as_bytes())?;
@@ -124,8 +124,7 @@ fn task(task: &TaskDocument) -> [String; 3] {
     let has_failed =
         matches!(task.state, TaskState::Retrying | TaskState::Dead) || task.stalled_by.is_some();
     let error = task.last_error.as_deref().filter(|_| has_failed).map(error_summary);
-    let detail =
-        task.result.as_ref().map(|it| one_line(it.get())).or(error).map(|it| format!(": {it}"));
+    let detail = task.result.as_deref().map(shown).or(error).map(|it| format!(": {it}"));
     let attempt = Some(task.attempt).filter(|it| *it > 1).map(|it| format!(" in attempt {it}"));
     let state = match (task.stalled_by, task.wake) {
         (Some(dead), _) => format!("stalled by {dead}"),
@@ -136,7 +135,7 @@ fn task(task: &TaskDocument) -> [String; 3] {
     let ended = task.children - task.unfinished_children;
     [
         Some(format!("{state}{}{}", attempt.unwrap_or_default(), detail.unwrap_or_default())),
-        progress.map(|it| format!("progress {}", one_line(it.get()))),
+        progress.map(|it| format!("progress {}", shown(it))),
         (task.children > 0).then(|| format!("{ended} of {} children have ended", task.children)),
     ]
     .map(Option::unwrap_or_default)
