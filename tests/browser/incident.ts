@@ -87,17 +87,23 @@ await api("PUT", "/v1/queues/parcels", { dead_letter_queue: "parked" });
 await kill("parcels", "no address", ["a", "b"]);
 await open("/tasks?queue=parked");
 await page.locator("tbody a").first().click();
-await page.getByRole("link", { name: "Move those with this error back" }).waitFor();
-await open("/failures?queue=parcels");
-await press("Retry");
-await page.getByRole("link", { name: "List all tasks with this error" }).click();
-await page.locator("#letters a").click();
-await page.waitForURL(/queue=parked/);
-if (!(await page.locator("#repairs[open]").count())) await page.getByText("Repair all tasks of this search").click();
-await press("Move them");
+await press("Enqueue again");
+await confirmed("This is a copy");
+assert.equal((await counts("parcels")).ready, 1);
+await open("/");
+await page.getByText("2 tasks wait in this dead-letter queue.").first().waitFor();
+for (const [path, label] of [
+  ["/queues/parked", "Move them back"],
+  ["/tasks?state=ready&error=no+address", "Move them back"],
+  ["/failures?queue=parcels", "Move back"],
+]) {
+  await open(path);
+  await press(label);
+  await page.getByRole("button", { name: "Move 2 tasks" }).waitFor();
+}
 await press("Move 2 tasks");
 await confirmed("Moved tasks: 2");
-assert.equal((await counts("parcels")).ready, 2);
+assert.equal((await counts("parcels")).ready, 3);
 
 // A change of more than a page covers all tasks.
 for (let batch = 0; batch < 25; batch++) await api("POST", "/v1/queues/flood/tasks", many(1_000, (n) => ({ payload: n })));

@@ -23,7 +23,7 @@ function setOffline(isOffline) {
   document.body.classList.toggle("old", isOffline);
   document.title = (isOffline ? "Lost: " : "") + document.title.replace(/^Lost: /, "");
   if (!isOffline) return;
-  offline.querySelector("time").textContent = shownAt.toLocaleTimeString();
+  offline.querySelector("time").textContent = shownAt.toLocaleTimeString([], { timeZoneName: "short" });
   const others = (sessionStorage.nodes ?? "").split("\n").filter((it) => it && it !== location.origin);
   const link = (node) => Object.assign(document.createElement("a"), { href: node + location.pathname + location.search, textContent: node });
   const list = offline.querySelector("span");

@@ -54,7 +54,7 @@ fn text(item: &HistoryItem) -> Option<&'static str> {
         TaskChange::Leased => LEASED,
         TaskChange::Acked => "succeeded",
         TaskChange::Nacked => "failed",
-        TaskChange::LeaseExpired => "timed out",
+        TaskChange::LeaseExpired => "lost",
         TaskChange::Released if item.state == TaskState::Cancelled => "stopped by its worker",
         TaskChange::Released if item.state == TaskState::Scheduled => "began to wait",
         TaskChange::Released => "returned",

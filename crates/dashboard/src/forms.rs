@@ -150,7 +150,7 @@ impl Form {
         let field = problem.field.as_deref().or_else(|| labels::first_name(&problem.detail));
         let field = field.and_then(|field| labels::form_field(field, &self.fields));
         let detail = labels::with_labels(&problem.detail, &self.fields);
-        Problem { status: problem.status, detail, field: field.map(str::to_owned) }
+        Problem { field: field.map(str::to_owned), ..Problem::new(problem.status, detail) }
     }
 
     /// Returns all fields by name, for the page that shows the form again.

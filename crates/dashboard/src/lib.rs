@@ -149,7 +149,10 @@ impl Dashboard {
             Ok(response) => return Ok(response),
             Err(problem) => form.explain(problem),
         };
-        let Some(target) = form.field("page").and_then(Target::find) else { return Err(problem) };
+        let Some(target) = form.field("page").and_then(Target::find) else {
+            let back = form.field("next").filter(|it| !it.contains('{'));
+            return Err(Problem { back: back.map(|it| local_path(it).into()), ..problem });
+        };
         let Ok(data) = target.read("", api).await else { return Err(problem) };
         let mistake = context! { field => problem.field, message => problem.detail };
         let context = context! { mistake, typed => form.typed(), ..data };
@@ -271,6 +274,8 @@ impl Dashboard {
             status => problem.status.as_u16(),
             detail => problem.detail,
             is_page => request.method != Method::POST,
+            is_worker => request.uri.path().starts_with("/workers/"),
+            back => problem.back,
             has_session => response::has_session(&request.headers),
         };
         self.templates.page(problem.status, "problem.html", context)

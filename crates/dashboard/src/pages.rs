@@ -107,6 +107,7 @@ const PAGES: &[Page] = &[
                 "/v1/failures?queue={queue}&count_max=20000&limit=10&consistency=stale",
             ),
             read("leased", "/v1/tasks?queue={queue}&state=leased&limit=5&consistency=stale"),
+            read("ready", "/v1/tasks?queue={queue}&state=ready&limit=1&consistency=stale"),
         ],
     },
     Page {
@@ -190,7 +191,7 @@ const PAGES: &[Page] = &[
     Page {
         path: "/failures",
         template: "failures.html",
-        reads: &[Read { query: &["queue", "type"], ..FAILURES }],
+        reads: &[Read { query: &["queue", "type"], ..FAILURES }, QUEUES],
     },
     Page { path: "/workers", template: "workers.html", reads: &[WORKERS] },
     Page {

@@ -1,6 +1,7 @@
 //! Sums up all queues, and finds those that need attention.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ferry_api::{QueueDocument, QueueList, QueueRates, StateCounts, WaitReason};
 use serde::Serialize;
@@ -21,6 +22,8 @@ const BLOCKED_MAX_MS: u64 = 5_000;
 pub(crate) struct Summary {
     total: usize,
     names: Vec<String>,
+    /// By the name of a queue, its dead-letter queue.
+    letters_in: BTreeMap<String, String>,
     /// The number of queues that need attention.
     troubled: usize,
     /// The queues with the worst trouble.
@@ -81,7 +84,11 @@ pub(crate) fn summary(mut queues: Vec<QueueDocument>, text: &str) -> Summary {
     let busiest = busiest.into_iter().take(BUSIEST_MAX).cloned().collect();
     ranked.truncate(LISTED_MAX);
     let names = queues.iter().map(|queue| queue.queue.to_string()).collect();
-    Summary { total: queues.len(), names, troubled, ranked, busiest }
+    let target = |it: &QueueDocument| {
+        Some((it.queue.to_string(), it.settings.dead_letter_queue.as_ref()?.to_string()))
+    };
+    let letters_in = queues.iter().filter_map(target).collect();
+    Summary { total: queues.len(), names, letters_in, troubled, ranked, busiest }
 }
 
 /// Returns the number of tasks in each state.
@@ -102,8 +109,10 @@ pub(crate) fn sum(queues: &[QueueDocument]) -> StateCounts {
 
 /// Returns the queues, the ones with the worst trouble first.
 fn ranked(queues: &[QueueDocument]) -> Vec<RankedQueue> {
+    let for_letters: BTreeSet<_> =
+        queues.iter().flat_map(|it| &it.settings.dead_letter_queue).collect();
     let rank = |document: &QueueDocument| {
-        let troubles = troubles(document);
+        let troubles = troubles(document, for_letters.contains(&document.queue));
         let weight = troubles.iter().map(|trouble| trouble.weight).sum::<u64>();
         let level = match weight {
             0 => "ok",
@@ -122,7 +131,7 @@ fn ranked(queues: &[QueueDocument]) -> Vec<RankedQueue> {
 /// Weight from which a trouble is bad, not only a warning.
 const BAD: u64 = 100;
 
-fn troubles(queue: &QueueDocument) -> Vec<Trouble> {
+fn troubles(queue: &QueueDocument, has_letters: bool) -> Vec<Trouble> {
     let mut troubles = Vec::new();
     let wait_ms = queue.oldest_ready_age_ms.unwrap_or_default();
     let tasks = |count: u64, one: &str, many: &str| match count {
@@ -130,7 +139,14 @@ fn troubles(queue: &QueueDocument) -> Vec<Trouble> {
         _ => format!("{} tasks {many}", format::count(count)),
     };
     let wait_max_ms = if queue.waits_for.is_some() { BLOCKED_MAX_MS } else { WAIT_MAX_MS };
-    if wait_ms > wait_max_ms {
+    if has_letters && queue.counts.ready > 0 {
+        let text = tasks(queue.counts.ready, "waits", "wait") + " in this dead-letter queue.";
+        troubles.push(Trouble {
+            weight: 20 + queue.counts.ready.min(50),
+            text,
+            state: Some("ready"),
+        });
+    } else if wait_ms > wait_max_ms {
         let ready = tasks(queue.counts.ready, "waits", "wait");
         let reason = queue
             .waits_for

@@ -25,11 +25,13 @@ pub(crate) struct Problem {
     pub(crate) detail: String,
     /// The field of the request that has caused the problem.
     pub(crate) field: Option<String>,
+    /// The page of the form that has caused it.
+    pub(crate) back: Option<String>,
 }
 
 impl Problem {
     pub(crate) fn new(status: StatusCode, detail: impl Into<String>) -> Self {
-        Self { status, detail: detail.into(), field: None }
+        Self { status, detail: detail.into(), field: None, back: None }
     }
 }
 
@@ -82,7 +84,7 @@ fn body(response: &Response<Bytes>) -> Result<&[u8], Problem> {
         Some("no_leader") => "The cluster has no leader now, so nothing has changed. Try again in a moment.".into(),
         _ => text("detail").unwrap_or_else(|| "The request failed.".into()),
     };
-    Err(Problem { status: response.status(), detail, field: text("field") })
+    Err(Problem { field: text("field"), ..Problem::new(response.status(), detail) })
 }
 
 fn unreadable(error: serde_json::Error) -> Problem {

@@ -68,9 +68,10 @@ impl Machine {
     /// Returns the recent traffic of a queue. `now` must not be earlier than the replicated time.
     pub fn traffic(&self, name: &str, now: Timestamp) -> Option<TrafficView> {
         let number = self.queues.number(name)?;
-        let nothing = || Traffic::new(now).view(now);
+        let is_registered = |name: &str| self.queues.workers.by_name(name).is_some();
+        let nothing = || Traffic::new(now).view(now, is_registered);
         let stats = self.stats.get(&number);
-        Some(stats.map_or_else(nothing, |stats| stats.traffic.view(now)))
+        Some(stats.map_or_else(nothing, |stats| stats.traffic.view(now, is_registered)))
     }
 
     pub fn limit(&self, name: &str) -> Option<LimitView> {

@@ -94,7 +94,7 @@ impl<'a> Target<'a> {
             Kind::Search => search(&path, query, api).await?,
             Kind::Copy => {
                 let task: TaskDocument = response::document(&api(response::get(&path)?).await)?;
-                let queue = task.queue.to_string();
+                let queue = task.moved_from.as_ref().unwrap_or(&task.queue).to_string();
                 context! { queue, body => base::json(&base::copy(task)).get() }
             }
         })

@@ -182,7 +182,8 @@ fn describe(machine: &Machine, grants: &Grants<'_>, hold: Hold, now: Timestamp) 
 fn no_worker(machine: &Machine, queue: &str, now: Timestamp) -> Option<WaitsFor> {
     let is_idle = machine.traffic(queue, now).is_some_and(|traffic| traffic.workers == 0)
         && machine.queue(queue).is_some_and(|view| view.counts.leased == 0);
-    let message = "No worker has taken tasks from the queue in the last 5 minutes.";
+    let message =
+        "No worker has taken tasks from the queue in the last 5 minutes, or all have left.";
     is_idle.then(|| because(WaitReason::Worker, message.into()))
 }
 

@@ -42,7 +42,7 @@ impl ApplyContext<'_> {
         let queues = &self.machine.queues;
         let leased = queues.any(queue).leased();
         let registered = |name: &str| queues.workers.by_name(name);
-        let slots = |name: &str| registered(name).map_or(1, |worker| worker.settings.slots.into());
+        let slots = |name: &str| registered(name).map(|worker| worker.settings.slots.into());
         let stats = self.machine.stats.entry(queue).or_insert_with(|| QueueStats::new(now));
         stats.traffic.record_pickup(now, task.due, worker, slots, leased);
         if waits {

@@ -27,7 +27,8 @@ pub(crate) struct Traffic {
 struct ActiveWorker {
     /// Number of the last bucket in which it leased a task.
     number: u64,
-    slots: u64,
+    /// `None` if it was not registered, and counts as one slot.
+    slots: Option<u64>,
 }
 
 impl Traffic {
@@ -71,7 +72,7 @@ impl Traffic {
         now: Timestamp,
         due: Option<Timestamp>,
         worker: Option<&str>,
-        slots: impl FnOnce(&str) -> u64,
+        slots: impl FnOnce(&str) -> Option<u64>,
         leased: u64,
     ) {
         let new_slots = worker.map_or(0, |worker| self.record_worker(worker, slots, number(now)));
@@ -88,34 +89,43 @@ impl Traffic {
         self.bucket(now).has_prefetch = true;
     }
 
-    /// Returns the traffic as input for a forecast at `now`.
-    pub(crate) fn view(&self, now: Timestamp) -> TrafficView {
+    /// Returns the traffic as input for a forecast at `now`. Workers whose session has ended do not count.
+    pub(crate) fn view(&self, now: Timestamp, is_registered: impl Fn(&str) -> bool) -> TrafficView {
         let oldest = (number(now) + 1).saturating_sub(TrafficView::WINDOW);
-        let worker = self.workers.values().filter(|worker| worker.number >= oldest);
-        let slots = worker.fold(0, |slots: u64, worker| slots.saturating_add(worker.slots));
+        let (mut slots, mut gone) = (0_u64, 0_u64);
+        for (name, worker) in self.workers.iter().filter(|(_, it)| it.number >= oldest) {
+            let sum =
+                if worker.slots.is_none() || is_registered(name) { &mut slots } else { &mut gone };
+            *sum = sum.saturating_add(worker.slots.unwrap_or(1));
+        }
         let recent = self.buckets.iter().filter(|bucket| bucket.number >= oldest);
         TrafficView {
             buckets: self.buckets.iter().copied().collect(),
             began_at: self.began_at,
             last_arrival_at: self.last_arrival_at,
-            workers: recent.map(TrafficBucket::running).fold(slots, u64::max),
+            workers: recent.map(|it| it.running().saturating_sub(gone)).fold(slots, u64::max),
         }
     }
 
     /// Records an active worker. Returns its slots, or 0 if the worker is already counted in this
     /// bucket. Workers beyond the limit are ignored.
-    fn record_worker(&mut self, worker: &str, slots: impl FnOnce(&str) -> u64, number: u64) -> u64 {
+    fn record_worker(
+        &mut self,
+        worker: &str,
+        slots: impl FnOnce(&str) -> Option<u64>,
+        number: u64,
+    ) -> u64 {
         let has_capacity = self.workers.len() < WORKERS_SEEN_MAX;
         match self.workers.get_mut(worker) {
             Some(known) if known.number == number => 0,
             Some(known) => {
                 *known = ActiveWorker { number, slots: slots(worker) };
-                known.slots
+                known.slots.unwrap_or(1)
             }
             None if has_capacity => {
                 let slots = slots(worker);
                 self.workers.insert(worker.into(), ActiveWorker { number, slots });
-                slots
+                slots.unwrap_or(1)
             }
             None => 0,
         }
@@ -156,8 +166,8 @@ mod tests {
     }
 
     /// Returns the slots of an unregistered worker.
-    fn one(_: &str) -> u64 {
-        1
+    fn one(_: &str) -> Option<u64> {
+        None
     }
 
     fn sums(numbers: &[u64]) -> Sums {
@@ -171,7 +181,7 @@ mod tests {
         for (millis, tasks) in [(0, 2), (0, 3), (40, 1), (40, 1), (100, 7)] {
             traffic.record_arrivals(at(millis), tasks);
         }
-        let view = traffic.view(at(100));
+        let view = traffic.view(at(100), |_| true);
         assert_eq!(view.buckets[0].batches, sums(&[5, 2, 7]));
         assert_eq!(view.buckets[0].gaps, sums(&[40, 60]));
         assert_eq!((view.began_at, view.last_arrival_at), (at(0), Some(at(100))));
@@ -184,7 +194,7 @@ mod tests {
         traffic.record_arrivals(at(WINDOW_MS), 1);
         traffic.record_arrivals(at(2 * WINDOW_MS + 1), 1);
         let gaps = |view: &TrafficView| view.buckets.iter().map(|at| at.gaps.sum).sum::<u64>();
-        assert_eq!(gaps(&traffic.view(at(2 * WINDOW_MS + 1))), WINDOW_MS);
+        assert_eq!(gaps(&traffic.view(at(2 * WINDOW_MS + 1), |_| true)), WINDOW_MS);
     }
 
     #[test]
@@ -193,7 +203,7 @@ mod tests {
         traffic.record_pickup(at(30), Some(at(10)), Some("ann"), one, 1);
         traffic.record_pickup(at(60), None, None, one, 2);
         traffic.record_service(at(BUCKET_MS), at(30));
-        let view = traffic.view(at(BUCKET_MS));
+        let view = traffic.view(at(BUCKET_MS), |_| true);
         assert_eq!((view.buckets[0].waits, view.buckets[0].services), (sums(&[20]), sums(&[])));
         assert_eq!(view.buckets[1].services, sums(&[BUCKET_MS - 30]));
     }
@@ -204,15 +214,16 @@ mod tests {
         for (millis, worker) in [(0, "ann"), (1, "bob"), (2, "ann"), (BUCKET_MS, "ann")] {
             traffic.record_pickup(at(millis), None, Some(worker), one, 1);
         }
-        let view = traffic.view(at(BUCKET_MS));
+        let view = traffic.view(at(BUCKET_MS), |_| true);
         assert_eq!(view.buckets.iter().map(|at| at.slots).collect::<Vec<_>>(), [2, 1]);
         assert_eq!(view.workers, 2);
-        assert_eq!(traffic.view(at(WINDOW_MS)).workers, 1, "bob is no longer active");
-        traffic.record_pickup(at(BUCKET_MS), None, Some("eve"), |_| 4, 1);
-        assert_eq!(traffic.view(at(BUCKET_MS)).workers, 6, "eve has four slots");
+        assert_eq!(traffic.view(at(WINDOW_MS), |_| true).workers, 1, "bob is no longer active");
+        traffic.record_pickup(at(BUCKET_MS), None, Some("eve"), |_| Some(4), 1);
+        assert_eq!(traffic.view(at(BUCKET_MS), |_| true).workers, 6, "eve has four slots");
+        assert_eq!(traffic.view(at(BUCKET_MS), |_| false).workers, 2, "her session has ended");
         traffic.record_pickup(at(BUCKET_MS), None, None, one, 9);
-        assert_eq!(traffic.view(at(BUCKET_MS)).workers, 9);
-        assert_eq!(traffic.view(at(3 * WINDOW_MS)).workers, 0);
+        assert_eq!(traffic.view(at(BUCKET_MS), |_| true).workers, 9);
+        assert_eq!(traffic.view(at(3 * WINDOW_MS), |_| true).workers, 0);
     }
 
     #[test]
@@ -225,12 +236,12 @@ mod tests {
                 traffic.record_pickup(at(number * BUCKET_MS), None, Some(&name), one, 1)
             });
         }
-        let view = traffic.view(at(199 * BUCKET_MS));
+        let view = traffic.view(at(199 * BUCKET_MS), |_| true);
         assert_eq!(view.buckets.len() as u64, TrafficView::BUCKETS);
         assert_eq!(view.workers, 20 * 30);
         (0..2 * WORKERS_SEEN_MAX).for_each(|name| {
             traffic.record_pickup(at(199 * BUCKET_MS), None, Some(&name.to_string()), one, 1)
         });
-        assert_eq!(traffic.view(at(199 * BUCKET_MS)).workers, WORKERS_SEEN_MAX as u64);
+        assert_eq!(traffic.view(at(199 * BUCKET_MS), |_| true).workers, WORKERS_SEEN_MAX as u64);
     }
 }
