@@ -60,6 +60,14 @@ def test_the_vectors():
         assert json.loads(request.content or "null") == it.get("sent_body")
 
 
+def test_a_prefix_leaves_the_name_of_a_worker_valid():
+    name, codec = "w" * 80, Codec((), None, "pr-42")
+    request = Request.write("POST", "workers", name, "heartbeat", body={"worker": name})
+    codec.encode(request)
+    sent = json.loads(request.content)["worker"]
+    assert (len(sent), request.path) == (80, f"/v1/workers/{sent}/heartbeat")
+
+
 @pytest.mark.parametrize("text", ["", "hunter2", VECTORS["keys"][0][:-4], "é" * 43])
 def test_a_wrong_file_of_keys_is_an_error_that_shows_no_key(text, tmp_path, monkeypatch):
     (tmp_path / "keys").write_text(text)

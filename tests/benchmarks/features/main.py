@@ -3,6 +3,7 @@
 import argparse
 import json
 import os
+import re
 import subprocess
 import sys
 import time
@@ -44,7 +45,7 @@ OF_LIBRARIES = {
 class Version:
     """A cluster of one version of Ferry, with the programs of that version."""
 
-    def __init__(self, stack, executable, source, rust):
+    def __init__(self, stack, executable, source, rust, **variables):
         self.stack, self.executable, self.source = stack, executable, Path(source)
         with patch.dict(os.environ, FERRY_BIN=executable):
             self.cluster = stack.enter_context(Cluster())
@@ -52,6 +53,7 @@ class Version:
             "FERRY_SERVER": ",".join(self.cluster.servers),
             "PYTHONPATH": f"{source}/crates/client-python/src{os.pathsep}{HERE}",
             "FERRY_PACKAGE": f"{source}/crates/client-typescript",
+            **variables,
         }
         self.commands = {
             "Python": [sys.executable, HERE / "features.py"],
@@ -138,16 +140,24 @@ def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--only", default="")
+    parser.add_argument("--sealed", action="store_true")
     options, variable = parser.parse_args(), os.environ.get
-    print("| interface | feature | N | per second | at 10 N | to the last release | at 10 N |")
+    other = "plain jobs" if options.sealed else "the last release"
+    print(f"| interface | feature | N | per second | at 10 N | to {other} | at 10 N |")
     print("|---|---|---:|---:|---:|---:|---:|")
     with ExitStack() as stack:
-        versions = [Version(stack, binary(), HERE.parents[2], variable("FERRY_BENCH_RUST"))]
-        if baseline := variable("FERRY_BENCH_BASELINE"):
+        current = partial(Version, stack, binary(), HERE.parents[2], variable("FERRY_BENCH_RUST"))
+        versions = [current()]
+        if options.sealed:
+            keys = versions[0].cluster.folder / "keys"
+            keys.write_text("A" * 43 + "=")
+            versions.insert(0, current(FERRY_SEALING_KEYS_FILE=str(keys)))
+        elif baseline := variable("FERRY_BENCH_BASELINE"):
             parts = variable("FERRY_BENCH_SOURCE"), variable("FERRY_BENCH_BASELINE_RUST")
             versions.append(Version(stack, baseline, *parts))
         for interface, name, size, measure in features():
-            if options.only in f"{interface} {name}":
+            can_seal = name in OF_LIBRARIES and interface in versions[0].commands
+            if re.search(options.only, f"{interface} {name}") and (can_seal or not options.sealed):
                 print_row(interface, name, size, measure, versions, options.rounds)
 
 

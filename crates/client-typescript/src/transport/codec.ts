@@ -110,7 +110,12 @@ export class Codec {
   /** Returns equal bytes for equal requests with an idempotency key. The caller must first store the `uploads`. */
   encode({ path, body, key, headline }: Part): Part & { uploads: Map<string, Buffer> } {
     const uploads = new Map<string, Buffer>();
-    const sent = { path: path.replace(NAME_IN_PATH, `$&${this.prefix}`), key: key && this.prefix + key, uploads };
+    const prefixed = path.replace(NAME_IN_PATH, `$&${this.prefix}`);
+    const sent = {
+      path: this.prefix ? prefixed.replace(/(?<=^\/v1\/workers\/)[^/?]+/, workerName) : path,
+      key: key && this.prefix + key,
+      uploads,
+    };
     if (body === undefined) return sent;
     const document = decode(body);
     if (path.startsWith("/v1/applications/")) this.#declare(document as Fields);
@@ -158,7 +163,9 @@ export class Codec {
       } else if (field === "payload_json") {
         node[field] = encode(this.#envelope(decode(String(value)), encoding, true), Infinity);
       } else if (NAMES.has(field)) {
-        node[field] = renamed(value, (name) => this.prefix + name);
+        node[field] = renamed(value, (name) =>
+          (this.prefix && field === "worker" ? workerName : String)(this.prefix + name),
+        );
       } else if (key && field === "payload_base64") {
         throw new TypeError("bytes cannot be sealed: use a string in base64");
       } else if (key && field === "log" && Array.isArray(value) && value.length > 0) {
@@ -285,4 +292,9 @@ function cut(text: string, count: number): Buffer {
 
 function isFields(value: unknown): value is Fields {
   return typeof value === "object" && value !== null && !Array.isArray(value);
+}
+
+/** Shortens a name that its prefix has made too long. */
+function workerName(name: string): string {
+  return name.length <= 80 ? name : name.slice(0, 72) + hash("sha256", name).slice(0, 8);
 }

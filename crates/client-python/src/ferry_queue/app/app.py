@@ -118,8 +118,8 @@ class App:
         self._claims = Claims()
         self._has_store = store is not None
         connect = partial(Cluster, servers, api_key=api_key, authority=authority, timeout=timeout)
-        codec = partial(Codec, sealing_keys, store, prefix)
-        self._producer = Producer(self.tasks, lambda: connect(codec=codec()))
+        self._codec = partial(Codec, sealing_keys, store, prefix)
+        self._producer = Producer(self.tasks, lambda: connect(codec=self._codec()))
 
     def cron(self, when: str | Duration, **settings: Unpack[ScheduleOptions]) -> Decorator:
         """Declares a function without arguments as a task with a schedule. See `schedule`.

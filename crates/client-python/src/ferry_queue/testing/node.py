@@ -66,7 +66,7 @@ class Node:
     def connect(self, app: App) -> None:
         """Makes an application use this node until it is closed."""
         self._cleanup.callback(setattr, app, "_producer", app._producer)
-        cluster = Cluster(self.url)
+        cluster = Cluster(self.url, codec=app._codec())
         # The node would reject a key in the environment, which belongs to another cluster.
         cluster.api_key.secret = ""
         app._producer = Producer(app.tasks, lambda: cluster)

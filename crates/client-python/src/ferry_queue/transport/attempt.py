@@ -183,11 +183,11 @@ def answer_from(
         index = int(response.headers.get(b"ferry-index", 0))
     except ValueError:
         document, index = None, 0
-    fields = document if isinstance(document, dict) else {}
+    fields = opened(content, document) if isinstance(document, dict) else {}
     is_expected = request.expects in fields if request.expects else bool(fields) or status == 204
     if status >= 300 or not is_expected:
         raise error_from(status, document, response.headers.get(b"location", b""))
-    return Answer(opened(content, document), index, response.headers.get(b"ferry-node"))
+    return Answer(document, index, response.headers.get(b"ferry-node"))
 
 
 def failure_from(error: OSError) -> AttemptFailed:

@@ -43,7 +43,8 @@ NAMES = frozenset(
 OPAQUE = frozenset({"labels", "selector", "resources", "annotations", "types"})
 NOTES = ("$ferry:order", "$ferry:again")
 NAME_IN_PATH = re.compile(r"^/v1/(queues|schedules|workers|applications)/|[?&](queue|worker)=")
-PLACE = re.compile(r'^ +(?:\| +)?File "(?:.*[/\\])?([\w.<>-]+)", line (\d+), in ', re.MULTILINE)
+WORKER_IN_PATH = re.compile(r"(?<=^/v1/workers/)[^/?]+")
+PLACE = re.compile(r'^ +(?:\| +)?File "(.+\.py)", line (\d+), in ', re.MULTILINE)
 LINE = f"{ENVELOPE} "
 # The sizes of texts whose envelopes the nodes keep whole.
 ERROR_BYTES_MAX, STEP_ERROR_BYTES_MAX, LOG_BYTES_MAX = 2_900, 240, 6_000
@@ -86,6 +87,7 @@ class Codec:
             request.content = encode(body)
         if self.prefix:
             request.path = NAME_IN_PATH.sub(rf"\g<0>{self.prefix}", request.path)
+            request.path = WORKER_IN_PATH.sub(lambda it: worker_name(it[0]), request.path)
         request.scope = self.prefix
 
     def decode(self, content: bytes, document: Any) -> Any:
@@ -131,10 +133,8 @@ class Codec:
                         self._decode(value, owner)
                 elif field in TEXTS and type(value) is str:
                     node[field] = self._opened_text(value)
-                elif field == "log" and value:
-                    node[field] = (
-                        self._opened_text(value[0]).split("\n") if len(value) == 1 else value
-                    )
+                elif field == "log":
+                    node[field] = [it for line in value for it in self._opened_lines(line)]
                 elif field in NAMES:
                     node[field] = renamed(value, lambda it: it.removeprefix(self.prefix))
                 elif type(value) in (dict, list) and field not in OPAQUE:
@@ -156,11 +156,15 @@ class Codec:
         except ValueError:
             raise ValueDamaged("a value is not JSON that Python can read") from None
 
+    def _opened_lines(self, line: str) -> list[str]:
+        return self._opened_text(line).split("\n") if line.startswith(LINE) else [line]
+
     def _opened_text(self, text: str) -> str:
-        last = text.rpartition("\n")[2]
-        if not last.startswith(f"{LINE}siv1."):
+        # The error of a step has its type before the envelope.
+        before, line, envelope = text.rpartition("\n")[2].rpartition(LINE)
+        if not (line and envelope.startswith("siv1.")) or " " in envelope:
             return text
-        return self.envelopes.open(last.removeprefix(LINE)).decode(errors="ignore")
+        return before + self.envelopes.open(envelope).decode(errors="ignore")
 
 
 class Encoding:
@@ -183,6 +187,8 @@ class Encoding:
                 node[field] = [self._value(it, False) for it in value]
             elif field == "payload_json":
                 node[field] = encode(self._value(json.loads(value), True)).decode()
+            elif field == "worker" and self._prefix:
+                node[field] = worker_name(self._prefix + value)
             elif field in NAMES:
                 node[field] = renamed(value, lambda it: self._prefix + it)
             elif is_sealing and field == "payload_base64":
@@ -191,7 +197,8 @@ class Encoding:
                 node[field] = [self._line(encode_text("\n".join(value))[-LOG_BYTES_MAX:])]
             elif is_sealing and field in TEXTS and value:
                 bytes_max = STEP_ERROR_BYTES_MAX if parent == "steps" else ERROR_BYTES_MAX
-                line = self._line(shortened(encode_text(value), bytes_max))
+                text = encode_text(value)
+                line = self._line(text if field == "message" else shortened(text, bytes_max))
                 node[field] = line if field == "message" else f"{headline(value)}\n{line}"
             elif type(value) in (dict, list) and field not in OPAQUE:
                 self.change(value, field)
@@ -233,6 +240,11 @@ def renamed(value: Any, rename: Callable[[str], str]) -> Any:
     return rename(value) if type(value) is str else value
 
 
+def worker_name(name: str) -> str:
+    """Shortens a name that its prefix has made too long."""
+    return name if len(name) <= 80 else name[:72] + hashlib.sha256(name.encode()).hexdigest()[:8]
+
+
 def encode_text(text: str) -> bytes:
     """Returns UTF-8, with escapes for lone surrogates."""
     return text.encode(errors="backslashreplace")
@@ -251,7 +263,8 @@ def shortened(text: bytes, bytes_max: int) -> bytes:
 def headline(error: str) -> str:
     """Returns the class of an exception and its place in the code, which stay readable."""
     found = re.match(r'{"exception":"[^:"]*:([\w.<>]{1,50})', error.rpartition("\n")[2])
-    places = PLACE.findall(error) if found else []
-    place = " at {:.40}:{:.6}".format(*places[-1]) if places else ""
+    # A message can look like a frame.
+    places = [it for it in PLACE.findall(error) if found and os.path.isfile(it[0])]
+    place = f" at {os.path.basename(places[-1][0]):.40}:{places[-1][1]:.6}" if places else ""
     name = error if error == "time limit exceeded" else found[1] if found else "error"
     return f"{name}{place} (sealed)"

@@ -72,6 +72,9 @@ class Envelopes:
         """Without `lines`, it reads the file that the environment names."""
         source = "`sealing_keys`"
         if lines is None and (file := os.environ.get(KEYS_FILE)):
+            # The variable may hold a key by mistake.
+            if not os.path.exists(file):
+                raise ValueError(f"{KEYS_FILE} must name a file, which is missing")
             source, lines = file, read_text(file)
             if not lines.split():
                 raise ValueError(f"{file} contains no sealing key")
