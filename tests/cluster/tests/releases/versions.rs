@@ -34,9 +34,7 @@ fn the_source_is_newer_than_every_release() {
 #[test]
 fn every_release_has_its_changes_recorded_and_only_the_last_one_its_names() {
     let last = Release::last().commit;
-    let changes = ["changelog", "release-0.3", "first-releases"]
-        .map(|it| read(&format!("docs/{it}.md")))
-        .concat();
+    let changes = read("docs/changelog.md");
     for release in Release::all() {
         let Release { version, commit, .. } = &release;
         assert!(changes.contains(&format!("\n## {version}\n")), "{version}");
