@@ -110,10 +110,11 @@ def test_paths_exist(page):
 @pytest.mark.parametrize("script", ["test", "bench"])
 def test_suites_and_benchmarks_exist(script):
     listed = subprocess.check_output([REPOSITORY / "scripts" / script, "--list"], text=True)
-    runners = dict(re.findall(r"(?m)^([a-z]+) +(\S+/\S+)", listed))
+    runners = dict(re.findall(r"(?m)^ *([a-z]+) +(\S+/\S+)", listed))
     assert [it for it in runners.values() if not os.access(REPOSITORY / it, os.X_OK)] == []
     code = "\n".join(line for page in PAGES for line in page.spans + page.shell_lines)
-    assert set(re.findall(rf"scripts/{script} ([a-z]+)", code)) <= {"all", *runners}
+    suites = re.findall(r"(?m)^[a-z]+$", listed)
+    assert set(re.findall(rf"scripts/{script} ([a-z]+)", code)) <= {"all", *runners, *suites}
 
 
 def test_pages_that_the_source_names_exist():
@@ -142,7 +143,7 @@ def source_words():
 
 
 # These pages name the settings of Celery, and what Ferry has removed.
-WITH_OTHER_NAMES = {"celery.md", "changelog.md", "release-0.3.md", "first-releases.md"}
+WITH_OTHER_NAMES = {"celery.md", "changelog.md"}
 
 
 @pytest.mark.parametrize(
