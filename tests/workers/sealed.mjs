@@ -39,10 +39,21 @@ ferry.task({
 ferry.task({
   name: "inflate",
   retry,
-  run: async (size, task) => task.call("echo", echo.step(await task.run("make", () => "x".repeat(size)))),
+  async run(size, task) {
+    const made = await task.run("make", () => effect(task, "grow") ?? "x".repeat(size));
+    return task.call("echo", echo.step(made));
+  },
 });
 
+ferry.task({ name: "grow", retry, run: (size, task) => effect(task, "grow") ?? "x".repeat(size) });
+
 ferry.task({
+  name: "blame",
+  retry,
+  run: (secret, task) => task.call("child", fail.step(secret)).catch((failure) => failure.error),
+});
+
+const fail = ferry.task({
   name: "fail",
   retry,
   run: (secret, task) =>

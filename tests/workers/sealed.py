@@ -19,7 +19,7 @@ import sys
 import time
 from pathlib import Path
 
-from ferry_queue import App, Context, RunFailed, TaskLogHandler
+from ferry_queue import App, ChildFailed, Context, RunFailed, TaskLogHandler
 
 log = logging.Logger("sealed")
 log.addHandler(TaskLogHandler())
@@ -64,8 +64,23 @@ def locked(task: Context, gate):
 @app.task(max_attempts=1)
 def inflate(task: Context, size):
     """Returns a text of this length from a step, through a child."""
-    text = task.run("make", lambda: "x" * size)
+    text = task.run("make", lambda: effect(task, "grow") or "x" * size)
     return task.call("echo", echo.step(text))
+
+
+@app.task(max_attempts=1)
+def grow(task: Context, size):
+    effect(task, "grow")
+    return "x" * size
+
+
+@app.task(max_attempts=1)
+def blame(task: Context, secret):
+    """Returns the error of a child."""
+    try:
+        task.call("child", fail.step(secret))
+    except ChildFailed as failure:
+        return failure.error
 
 
 @app.task(max_attempts=1)

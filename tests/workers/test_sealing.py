@@ -4,6 +4,7 @@ import base64
 import hashlib
 import json
 import os
+import socket
 import subprocess
 import sys
 import uuid
@@ -70,7 +71,7 @@ class Application(Queue):
         if not has_keys:
             del environment["FERRY_SEALING_KEYS_FILE"]
         command = [binary(), *map(str, arguments)]
-        return subprocess.check_output(command, env=environment, text=True)
+        return subprocess.check_output(command, env=environment, text=True, timeout=120)
 
     def until_waiting(self, job):
         wait_until(lambda: "signals" in self.task(job).get("wake", {}), f"{job} waits")
@@ -99,15 +100,17 @@ def test_a_secret_is_nowhere_but_in_the_application(language, tmp_path):
         try:
             app.work(SCHEDULE=secret)
             jobs = [app.call("saga", secret), app.call("fail", secret)]
-            jobs.append(app.call("echo", f"{secret} " * 5_000))
+            jobs += [app.call("echo", f"{secret} " * 5_000), app.call("blame", secret)]
             app.until_waiting(jobs[0])
             app.do("signal", jobs[0], values=[secret])
             assert app.result(jobs[0]) == {"result": result_of_saga(secret, secret)}
             assert json.loads(app.do("watch", jobs[0])) == {"chunks": [secret], "progress": secret}
             assert secret in app.result(jobs[1])["error"]
             assert app.result(jobs[2]) == {"result": f"{secret} " * 5_000}
+            (line,) = app.result(jobs[3])["result"].splitlines()
+            assert secret in line
             wait_until(lambda: "handler" in app.output.read_text(), "the handler has run")
-            (handled,) = [it["value"] for it in app.reports("effect") if it["name"] == "handler"]
+            handled = next(it["value"] for it in app.reports("effect") if it["name"] == "handler")
             assert handled[0] == secret in handled[1]
             assert app.ferry("tasks", "show", jobs[0]).count(secret) >= 3
             assert secret in app.ferry("tasks", "steps", jobs[1])
@@ -220,6 +223,29 @@ def test_a_sealed_queue_refuses_plain_values_and_workers_without_keys(app):
     assert app.task(job)["attempt"] == 0
 
 
+def test_a_plain_schedule_keeps_its_queue_from_being_sealed(app):
+    schedule = {"cron": "0 0 29 2 *", "queue": app.name, "task": {"payload": 1}}
+    app.request("PUT", f"/v1/schedules/{app.name}", schedule)
+    status, out, errors = app.attempt("deploy")
+    assert status != 0
+    assert f"the schedule {app.name} has a plain payload" in out + errors
+    app.ferry("schedules", "put", app.name, "--cron=0 0 29 2 *", "--queue", app.name, "1")
+    app.do("deploy")
+    assert app.cluster.get(f"/v1/queues/{app.name}")["settings"]["sealed"]
+
+
+@pytest.mark.parametrize("language", ["rust"])
+def test_no_command_takes_a_sealed_task_for_a_plain_one(app):
+    job = app.call("echo", "secret")
+    with socket.create_server(("127.0.0.1", 0)) as target:
+        url = f"--url=http://127.0.0.1:{target.getsockname()[1]}"
+        app.ferry("push", app.name, "--raw", "--unsigned", "--drain", url, has_keys=False)
+    assert "needs --sealed" in app.task(job)["last_error"]
+    app.do("deploy")
+    with pytest.raises(subprocess.CalledProcessError):
+        app.ferry("tasks", "cancel", "--queue", app.name, "--error=secret", "--dry-run")
+
+
 def test_an_unknown_key_declines_a_job_and_damage_ends_it(app):
     job = app.call("saga", "secret")
     text = app.task(job)["payload"]["$ferry:value"]
@@ -248,19 +274,21 @@ def test_large_values_arrive_intact(app, keys):
     assert app.result(app.call("inflate", 3 << 20)) == {"result": "x" * (3 << 20)}
 
 
-def test_an_outage_of_the_store_uses_no_attempt(app):
+def test_an_outage_of_the_store_uses_no_attempt_and_repeats_no_work(app):
     app.use_store()
-    step = app.call("inflate", 100_000)
+    makers = [app.call(it, 100_000) for it in ["inflate", "grow"]]
     stored, lost = (app.call("echo", it * 100_000) for it in "ab")
     (app.store / app.task(lost)["payload"]["$ferry:value"].split(".")[2]).unlink()
     (app.store / "down").touch()
     assert "store" in app.attempt("call", "echo", values=["c" * 100_000])[2]
     app.work()
-    for job in [step, stored, lost]:
+    for job in [stored, lost]:
         app.until_declined(job)
+    wait_until(lambda: app.errors.read_text().count("has not taken") >= 4, "each has tried twice")
     (app.store / "down").unlink()
-    for job in [step, stored]:
+    for job in [*makers, stored]:
         assert app.until(job, "succeeded")["attempt"] == 1
+    assert sorted(it["id"] for it in app.reports("effect")) == sorted(makers)
     app.until(lost, "dead")
     assert "missing from the store" in app.result(lost)["error"]
 

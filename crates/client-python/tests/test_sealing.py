@@ -55,13 +55,13 @@ def test_the_vectors():
         request = Request(
             "POST", it["path"], json.dumps(it["body"]).encode() if "body" in it else b""
         )
-        Codec((), None, VECTORS["prefix"]).encode(request)
+        Codec("plain", None, VECTORS["prefix"]).encode(request)
         assert request.path == it["sent_path"]
         assert json.loads(request.content or "null") == it.get("sent_body")
 
 
 def test_a_prefix_leaves_the_name_of_a_worker_valid():
-    name, codec = "w" * 80, Codec((), None, "pr-42")
+    name, codec = "w" * 80, Codec("plain", None, "pr-42")
     request = Request.write("POST", "workers", name, "heartbeat", body={"worker": name})
     codec.encode(request)
     sent = json.loads(request.content)["worker"]
@@ -75,6 +75,20 @@ def test_a_wrong_file_of_keys_is_an_error_that_shows_no_key(text, tmp_path, monk
     with pytest.raises(ValueError, match=r"no sealing key|key 1 of") as error:
         Codec()
     assert not text or text not in str(error.value)
+
+
+def test_mistakes_that_would_leak_lose_or_miss_values_are_errors():
+    class Awaited(Store):
+        async def put(self, name, data):
+            pass
+
+    with pytest.raises(ValueError, match="no sealing key"):
+        Codec([])
+    for store in [Awaited(), "/folder"]:
+        with pytest.raises(TypeError, match="must not be async"):
+            Codec(store=store)
+    with pytest.raises(ValueError, match="cannot be searched"):
+        App(sealing_keys=[VECTORS["keys"][0] + "\n"]).jobs(error="secret")
 
 
 def test_all_ways_to_enqueue_seal_and_use_the_store(cluster, name):

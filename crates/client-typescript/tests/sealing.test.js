@@ -181,11 +181,16 @@ test("the handler of pushes opens its task, and seals its answer", async () => {
   assert.equal(await opened((await push(await sealed(LARGE))).result), LARGE);
   assert.match((await push(await sealed("fail"))).error, /^RangeError: secret\n/);
   assert.equal((await push({ [ENVELOPE]: vectors.damaged["a changed tag"] })).dead, true);
-  store.put = () => Promise.reject(new Error("down"));
-  for (const payload of [{ [ENVELOPE]: vectors.unavailable["an unknown key"] }, await sealed("grow")]) {
-    const { action, dead, decline_ms } = await push(payload);
-    assert.deepEqual([action, dead, decline_ms], ["nack", false, 3_650 * 86_400_000]);
-  }
+  const { action, dead, decline_ms } = await push({ [ENVELOPE]: vectors.unavailable["an unknown key"] });
+  assert.deepEqual([action, dead, decline_ms], ["nack", false, 3_650 * 86_400_000]);
+  const { put } = store;
+  store.put = () => {
+    store.put = put;
+    throw new Error("down");
+  };
+  assert.equal(await opened((await push(await sealed("grow"))).result), LARGE);
+  assert.throws(() => new Codec({ sealingKeys: [] }), /no sealing key/);
+  assert.throws(() => ferry.jobs({ error: "secret" }), /cannot be searched/);
 });
 
 test("only the class and the place of an error stay readable", async (context) => {
@@ -233,8 +238,7 @@ test("a replay and a watcher get the errors of steps and children", async (conte
   const job = await parent.enqueue();
   await until("the job waits", async () => (await cluster.task(job)).wake?.signals);
   await job.signal("go", LARGE);
-  // A node keeps only the first line of the error of a child.
-  assert.deepEqual(await job.result(), ["SecretName", message, "Error", LARGE]);
+  assert.deepEqual(await job.result(), ["SecretName", message, "SecretName:", LARGE]);
   assert.doesNotMatch(JSON.stringify(await cluster.admin.request("GET", `/v1/tasks/${job.id}/records`)), /secret/i);
   const updates = await Array.fromAsync(job.watch());
   assert.equal(updates.findLast(({ step }) => step?.name === "step").step.error, `Error: ${message}`);
@@ -252,7 +256,7 @@ test("the status of a damaged job has its error, and no input", async (context) 
   assert.throws(() => status.input, ValueDamaged);
 });
 
-test("a slow upload keeps its lease and delays no dequeue, and a failed one uses no attempt", async (context) => {
+test("a slow upload keeps its lease and delays no dequeue, and a failed one repeats no work", async (context) => {
   const { ferry, store, echo } = sealedApp();
   const [{ put }, started, upload] = [store, gate(), gate()];
   const value = "x".repeat(70_000);
@@ -261,7 +265,7 @@ test("a slow upload keeps its lease and delays no dequeue, and a failed one uses
   const job = await ferry.task({ name: "grow", lease: "1s", retry: once, run }).enqueue();
   const others = await echo.enqueueMany(Array(50).keys());
   store.put = async (...object) => {
-    if (attempts.length > 1) return put(...object);
+    store.put = put;
     started.open();
     await upload;
     throw new Error("down");
@@ -273,7 +277,7 @@ test("a slow upload keeps its lease and delays no dequeue, and a failed one uses
   assert.equal((await cluster.task(job)).state, "leased");
   upload.open();
   assert.equal(await job.result(), value);
-  assert.deepEqual(attempts, [1, 1]);
+  assert.deepEqual(attempts, [1]);
 });
 
 test("a worker with a long name gets sealed assignments, and a copy lists only its schedules", async (context) => {

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::outcome::{nack, unsent};
 use crate::credentials::{read_headers, read_keys, sign};
-use crate::response::Response;
+use crate::response::{Response, is_sealed};
 use crate::target::Target;
 use crate::throttle::{Health, Throttle};
 
@@ -36,6 +36,7 @@ pub struct Options {
     pub authority: Option<PathBuf>,
     pub is_raw: bool,
     pub takes_failure_tasks: bool,
+    pub takes_sealed_tasks: bool,
     pub requires_action: bool,
     pub drains: bool,
     pub concurrency: usize,
@@ -184,6 +185,10 @@ impl Pusher {
         let declined = task.decline_failure_task("`ferry push --raw` needs --failure-tasks");
         if let Some(declined) = declined.filter(|_| !self.options.takes_failure_tasks) {
             return declined;
+        }
+        if is_sealed(task.payload.as_deref()) && !self.options.takes_sealed_tasks {
+            return task
+                .decline("the task is sealed, so `ferry push` needs --sealed", Duration::MAX);
         }
         let task_type = task.task_type.as_deref().unwrap_or_default();
         // A drain would end before a declined task is back.

@@ -13,6 +13,8 @@ use crate::jobs::variable;
 const ECHO: Task<Value, Value> = Task::new("echo");
 const LOCKED: Task<PathBuf> = Task::new("locked");
 const INFLATE: Task<usize, Value> = Task::new("inflate");
+const GROW: Task<usize, String> = Task::new("grow");
+const BLAME: Task<String, Option<String>> = Task::new("blame");
 const FAIL: Task<String> = Task::new("fail");
 const SAGA: Task<String, Value> = Task::new("saga");
 
@@ -89,6 +91,8 @@ fn app(queue: &str) -> Result<App, BoxError> {
         .task(ECHO.run(async |_, value| Ok::<_, BoxError>(value)))
         .task(LOCKED.run(locked).options(Options::new().locks(&["printer"])))
         .task(INFLATE.run(inflate).options(once()))
+        .task(GROW.run(grow).options(once()))
+        .task(BLAME.run(blame).options(once()))
         .task(FAIL.run(fail).options(once()).on_failure(failed))
         .task(SAGA.run(saga).options(once()));
     if let Some(folder) = variable("STORE") {
@@ -117,8 +121,17 @@ async fn locked(task: Context, gate: PathBuf) -> Result<(), BoxError> {
 }
 
 async fn inflate(task: Context, size: usize) -> Result<Value, BoxError> {
-    let text = task.run("make", async |_| Ok::<_, BoxError>("x".repeat(size))).await?;
+    let text = task.run("make", |_| grow(task.clone(), size)).await?;
     Ok(task.call("echo", ECHO.step(text.into())).await?)
+}
+
+async fn grow(task: Context, size: usize) -> Result<String, BoxError> {
+    effect(&task, "grow", &Value::Null);
+    Ok("x".repeat(size))
+}
+
+async fn blame(task: Context, secret: String) -> Result<Option<String>, BoxError> {
+    Ok(task.call("child", FAIL.step(secret)).await.err().and_then(|it| it.error))
 }
 
 async fn fail(task: Context, secret: String) -> Result<(), BoxError> {

@@ -66,8 +66,8 @@ pub struct QueueSettings {
     #[schemars(range(min = 1))]
     pub max_bytes: Option<u64>,
     /// The time to live of tasks, in milliseconds, counted from the end of their delay. After that,
-    /// a task expires unless it is leased. By default, there is no limit. A change also reaches the
-    /// waiting tasks that have none of their own.
+    /// a task expires unless it has started. By default, there is no limit. A change also reaches
+    /// the waiting tasks that have none of their own.
     #[schemars(range(min = 1, max = millis(DELAY_MAX)))]
     pub ttl_ms: Option<u64>,
     /// The time for which succeeded, cancelled and expired tasks are kept, in milliseconds. Only a

@@ -61,7 +61,7 @@ pub struct NewTask {
     #[schemars(range(min = 1, max = millis(DELAY_MAX)))]
     pub time_limit_ms: Option<u64>,
     /// The time to live, in milliseconds, counted from the end of the delay. After that, the task
-    /// expires unless it is leased. Defaults to the queue's setting.
+    /// expires unless it has started. Defaults to the queue's setting.
     #[schemars(range(min = 1, max = millis(DELAY_MAX)))]
     pub ttl_ms: Option<u64>,
     /// The backoff after a nack. Defaults to the queue's setting.

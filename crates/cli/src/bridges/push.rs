@@ -101,6 +101,7 @@ impl Push {
         options.headers_file = self.headers_file;
         options.authority = self.target_authority;
         (options.is_raw, options.takes_failure_tasks) = (self.raw, self.failure_tasks || !self.raw);
+        options.takes_sealed_tasks = self.sealed;
         options.requires_action = self.require_action;
         options.drains = self.options.drain;
         options.concurrency = self.concurrency.into();

@@ -210,9 +210,10 @@ class Call {
     const { record } = failed[0];
     const position = outcomes.indexOf(failed[0]);
     const others = [...results.entries()].filter(([at]) => !hasFailed(outcomes[at]) && !outcomes[at]?.record.omitted);
+    const [line = ""] = (record.error ?? "").split("\n", 1);
     const error = new ChildFailed(
       name,
-      { position, jobId: record.task ?? undefined, state: record.state ?? "deleted", error: record.error ?? "" },
+      { position, jobId: record.task ?? undefined, state: record.state ?? "deleted", error: line },
       new Map(others),
     );
     const isRevived = failed.every((each) => this.pass.recorder.history.revived.has(each.record.child ?? 0));

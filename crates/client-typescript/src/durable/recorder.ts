@@ -11,6 +11,7 @@ import {
 } from "../errors.js";
 import type { Declaration } from "../tasks/task.js";
 import { sleep } from "../time.js";
+import { STORE_PAUSE_MS } from "../transport/envelopes.js";
 import { decode } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { pathOf, type Request, type Sender } from "../transport/request.js";
@@ -247,7 +248,8 @@ export class Recorder {
         try {
           return await this.#sender.send<T>(request);
         } catch (error) {
-          if (!(error instanceof FerryError) || error instanceof ValueUnavailable) throw new Halt(error);
+          if (!(error instanceof FerryError)) throw new Halt(error);
+          if (error instanceof ValueUnavailable) await sleep(STORE_PAUSE_MS);
           if (hasCode(error, ...tolerated)) return false;
           if (error instanceof RequestRejected && (attempt.interruption || !hasCode(error, "disk_full", "memory_full")))
             throw this.#rejected(error);

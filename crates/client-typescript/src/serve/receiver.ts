@@ -1,11 +1,14 @@
 /** Runs the tasks that `ferry push` sends. The pusher extends each lease, and settles it as the answer says. */
 
 import type { KeyObject } from "node:crypto";
+import { ValueUnavailable } from "../errors.js";
 import { areRunnable, withFailureHandlers } from "../tasks/definitions.js";
 import { checkNames } from "../tasks/options.js";
 import { bodyOf, type Outcome, ofError } from "../tasks/outcome.js";
 import type { AnyTask, Declaration } from "../tasks/task.js";
+import { sleep } from "../time.js";
 import type { Codec } from "../transport/codec.js";
+import { STORE_PAUSE_MS } from "../transport/envelopes.js";
 import type { Api } from "../transport/openapi.js";
 import type { LeasedTask } from "../worker/attempt.js";
 import type { Host } from "../worker/host.js";
@@ -76,7 +79,9 @@ export class Receiver {
     const lease = new Lease(undefined, task, {
       onInterrupted: ({ attempt }) => this.#journal.write("warn", attempt.interruption?.message ?? ""),
     });
+    let isOpen = true;
     onClose(() => {
+      isOpen = false;
       lease.interrupt(
         "lease_lost",
         "has lost its connection: it was cancelled, took too long, or ferry push has ended",
@@ -86,10 +91,14 @@ export class Receiver {
     lease.hasStarted = true;
     let outcome = await lease.attempt.perform(this.#ferry, this.#tasks, this.#deployWaitMs);
     lease.end();
-    const answer = await answerOf(this.#codec, lease, outcome).catch((outage) => {
-      outcome = ofError(outage);
-      return answerOf(this.#codec, lease, outcome);
-    });
+    let answer: Answer | undefined;
+    while (!answer) {
+      answer = await answerOf(this.#codec, lease, outcome).catch(async (error) => {
+        if (error instanceof ValueUnavailable && isOpen) return void (await sleep(STORE_PAUSE_MS));
+        outcome = ofError(error);
+        return answerOf(this.#codec, lease, outcome);
+      });
+    }
     if (!lease.attempt.interruption) this.#journal.settled(lease, outcome, expectedState(lease, outcome));
     return answer;
   }

@@ -63,6 +63,8 @@ export class Jobs {
       if (texts.length === 0 || texts.some((text) => typeof text !== "string"))
         throw new TypeError(`${field} must not be ${inspect(value)}; leave it out to select any`);
     }
+    if (filter.error && ferry.codec.envelopes.keys.size > 0)
+      throw new TypeError("sealed errors cannot be searched; select by failure");
     const { name, ...others } = Object.fromEntries(entries);
     this.#ferry = ferry;
     this.#isDryRun = isDryRun;

@@ -206,8 +206,8 @@ export class Codec {
         if (text && field === "payload" && node.lease) payloadKeys.set(node, this.#keyOf(text));
       } else if (TEXTS.has(field) && typeof value === "string") {
         node[field] = this.#text(value, field === "message");
-      } else if (field === "log" && Array.isArray(value) && value.length === 1) {
-        node[field] = value[0].startsWith(ENVELOPE) ? String(this.#text(value[0], false)).split("\n") : value;
+      } else if (field === "log" && Array.isArray(value)) {
+        node[field] = value.flatMap((it) => (it.startsWith(ENVELOPE) ? String(this.#text(it, false)).split("\n") : it));
       } else if (NAMES.has(field)) {
         node[field] = renamed(value, (name) => (this.#owns(name) ? name.slice(this.prefix.length) : name));
       } else if (!OPAQUE.has(field)) this.#restore(value);

@@ -16,6 +16,8 @@ export interface ValueStore {
 }
 
 export const NONCE_BYTES = 12;
+/** The time after which a worker offers the store a value of finished work again. A decline would repeat that work. */
+export const STORE_PAUSE_MS = 2_000;
 export const PLAIN = "plain";
 const TAG_BYTES = 16;
 const CIPHER = "aes-256-gcm-siv" as "aes-256-gcm";
@@ -63,7 +65,7 @@ export class Key {
 /** Returns the given keys, or else those in the file of the environment. No error shows a key. */
 export function keyLines(given: string | readonly string[] | undefined): string[] {
   const file = process.env[KEYS_FILE];
-  if (given == null ? !file : Array.isArray(given) && given.length === 0) return [];
+  if (given == null && !file) return [PLAIN];
   const source = given == null ? `the file in ${KEYS_FILE}` : "sealingKeys";
   let text: string;
   try {
@@ -114,7 +116,9 @@ export class Envelopes {
     try {
       await Promise.all(Array.from(uploads, async ([name, bytes]) => this.store?.put(name, bytes)));
     } catch (cause) {
-      throw new ValueUnavailable(`the store has not taken a value: ${cause}`, { cause });
+      const error = new ValueUnavailable(`the store has not taken a value: ${cause}`, { cause });
+      process.emitWarning(error.message);
+      throw error;
     }
   }
 

@@ -596,7 +596,7 @@ export interface Api {
         time_limit_ms?: number | null;
         /**
          * Format: int64
-         * @description The time to live, in milliseconds, counted from the end of the delay. After that, the task expires unless it is leased. Defaults to the queue's setting.
+         * @description The time to live, in milliseconds, counted from the end of the delay. After that, the task expires unless it has started. Defaults to the queue's setting.
          */
         ttl_ms?: number | null;
         /** @description A name for this kind of task, for filters and limits. */
@@ -879,7 +879,7 @@ export interface Api {
         time_limit_ms?: number | null;
         /**
          * Format: int64
-         * @description The time to live of tasks, in milliseconds, counted from the end of their delay. After that, a task expires unless it is leased. By default, there is no limit. A change also reaches the waiting tasks that have none of their own.
+         * @description The time to live of tasks, in milliseconds, counted from the end of their delay. After that, a task expires unless it has started. By default, there is no limit. A change also reaches the waiting tasks that have none of their own.
          */
         ttl_ms?: number | null;
         /** @description The options of up to 2,000 task types, by name. A change also reaches the tasks that exist. They stay unless a request replaces them. In a `PATCH`, `null` removes one, or all. */
@@ -2022,7 +2022,7 @@ export interface Api {
         time_limit_ms?: number | null;
         /**
          * Format: int64
-         * @description The time to live, in milliseconds, counted from the end of the delay. After that, the task expires unless it is leased. Defaults to the queue's setting.
+         * @description The time to live, in milliseconds, counted from the end of the delay. After that, the task expires unless it has started. Defaults to the queue's setting.
          */
         ttl_ms?: number | null;
         /** @description A name for this kind of task, for filters and limits. */

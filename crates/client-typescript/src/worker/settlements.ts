@@ -1,9 +1,10 @@
 /** Sends the outcomes of a worker: acks with its next dequeue if it is busy, others at once. */
 
 import { hasCode, RequestRejected, ValueUnavailable } from "../errors.js";
-import { bodyOf, declined, type Outcome, ofError, unstorable } from "../tasks/outcome.js";
+import { bodyOf, declined, type Outcome, unstorable } from "../tasks/outcome.js";
 import { sleep } from "../time.js";
 import type { Cluster } from "../transport/cluster.js";
+import { STORE_PAUSE_MS } from "../transport/envelopes.js";
 import { withField } from "../transport/json.js";
 import type { Api } from "../transport/openapi.js";
 import { pathOf, type Request } from "../transport/request.js";
@@ -98,10 +99,6 @@ export class Settlements {
     if (!lease.hasStarted) this.returning += 1;
     let outcome = wanted;
     let state = await this.#store(lease, outcome, key);
-    if (state instanceof ValueUnavailable) {
-      outcome = ofError(state);
-      state = await this.#store(lease, outcome);
-    }
     if (outcome.action === "release" && outcome.startOver && refusesStartOver(state)) {
       outcome = { action: "nack", error: `the job cannot start over: ${state.message}`, dead: false };
       if (state.code === "forbidden") outcome = declined(outcome, this.#deployWaitMs);
@@ -131,9 +128,8 @@ export class Settlements {
         const { state, attempt } = await this.#sender.send<Api["Settled"]>(request);
         return outcome.action === "nack" && attempt === lease.attempt.task.attempt - 1 ? "declined" : state;
       } catch (error) {
-        if (error instanceof RequestRejected || error instanceof ValueUnavailable || this.#closed.aborted)
-          return error as Error;
-        await sleep(RETRY_DELAY_MS, this.#closed);
+        if (error instanceof RequestRejected || this.#closed.aborted) return error as Error;
+        await sleep(error instanceof ValueUnavailable ? STORE_PAUSE_MS : RETRY_DELAY_MS, this.#closed);
       }
     }
   }

@@ -1,6 +1,7 @@
 //! Changes requests. Their nonces follow from the idempotency key, so a repetition has the same bytes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use ferry_api::{Code, Envelope, Problem, routes};
@@ -22,6 +23,7 @@ const STEP_ERROR_BYTES_MAX: usize = 240;
 const LOG_BYTES_MAX: usize = 6_000;
 /// About the size of an empty envelope.
 const ENVELOPE_BYTES: usize = 80;
+const STORE_PAUSE: Duration = Duration::from_secs(2);
 const NAMED_PATHS: [&str; 4] =
     ["/v1/queues/", "/v1/schedules/", "/v1/workers/", "/v1/applications/"];
 
@@ -59,7 +61,7 @@ impl Client {
         }
         let parts = vec![(Kind::Result, 0..result.get().len())];
         let encoding = Encoding { codec: self.codec.clone(), parts, may_store: true };
-        Box::pin(encoding.run(result.to_owned(), self.shared.keys.fresh().to_string()))
+        Box::pin(encoding.run(result.to_owned(), self.shared.keys.fresh().to_string(), true))
             .await
             .map(Some)
     }
@@ -83,7 +85,8 @@ impl Client {
             (call.body, call.encoding) = (Some(body), Some(encoding));
         } else {
             let seed = call.key(&self.shared).map(ToString::to_string).unwrap_or_default();
-            call.body = Some(encoding.run(body, seed).await?);
+            let is_step = call.path.ends_with("/extend") || call.path.ends_with("/children");
+            call.body = Some(encoding.run(body, seed, is_step).await?);
         }
         Ok(())
     }
@@ -109,8 +112,13 @@ impl Encoding {
         (!self.parts.is_empty()).then(|| self.apply(body.get(), key).0)
     }
 
-    /// Changes a body, and stores its large values.
-    async fn run(self, body: Box<RawValue>, seed: String) -> Result<Box<RawValue>, Error> {
+    /// Changes a body, and stores its large values. Those of finished work `wait` for the store.
+    async fn run(
+        self,
+        body: Box<RawValue>,
+        seed: String,
+        wait: bool,
+    ) -> Result<Box<RawValue>, Error> {
         let largest = self.parts.iter().map(|it| it.1.len()).max().unwrap_or(0);
         let Some(store) = self.codec.store.clone().filter(|_| largest > INLINE_BYTES_MAX) else {
             return within_limit(self.apply(body.get(), &seed).0);
@@ -119,8 +127,13 @@ impl Encoding {
         let (body, uploads) = on_thread(move || self.apply(body.get(), &seed)).await;
         let body = within_limit(body)?;
         for (name, data) in uploads {
-            let failed = |error| Error::unavailable(format!("the store has not taken it: {error}"));
-            store.upload(&name, data).await.map_err(failed)?;
+            while let Err(error) = store.upload(&name, data.clone()).await {
+                if !wait {
+                    return Err(Error::unavailable(format!("the store has not taken it: {error}")));
+                }
+                tracing::warn!("the store has not taken a value, so its job waits: {error}");
+                tokio::time::sleep(STORE_PAUSE).await;
+            }
         }
         Ok(body)
     }

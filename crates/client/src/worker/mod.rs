@@ -36,8 +36,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use ferry_api::{
-    AckRequest, Action, Code, ExtendRequest, NackRequest, ReleaseRequest, Report, SettledItem,
-    Settlement, TaskDocument, Wake, WorkerSettings,
+    AckRequest, Action, Code, Envelope, ExtendRequest, NackRequest, ReleaseRequest, Report,
+    SettledItem, Settlement, TaskDocument, Wake, WorkerSettings,
 };
 use ferry_types::{QueueName, WorkerName};
 use tokio::sync::watch;
@@ -275,7 +275,12 @@ impl Worker {
         let outcome = outcome.within_limits(&self.client.codec);
         self.report(Event::Handled(&task, &outcome));
         let is_declined = matches!(&outcome, Outcome::Failed(nack) if nack.decline_ms.is_some());
-        if self.until_empty && is_declined && (task.failed.is_some() || lacks_value) {
+        let is_closed = || {
+            let envelope =
+                task.payload.as_ref().and_then(|it| Envelope::of_json(it.get().as_bytes()));
+            lacks_value || envelope.is_some() && !self.client.announces_keys()
+        };
+        if self.until_empty && is_declined && (task.failed.is_some() || is_closed()) {
             self.declined().insert(task.id);
         }
         if matches!(outcome, Outcome::Released) {

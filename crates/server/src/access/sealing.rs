@@ -3,7 +3,7 @@
 use ferry_api::headers::FERRY_SEALING;
 use ferry_api::{Code, Envelope};
 use ferry_core::command::{Command, Enqueue, Step};
-use ferry_core::{Machine, WorkerView};
+use ferry_core::{Machine, ScheduleView, WorkerView};
 use ferry_types::TaskId;
 
 use crate::request::ApiRequest;
@@ -24,9 +24,9 @@ pub(super) fn check(
     request: &ApiRequest,
     command: &mut Command,
 ) -> Result<(), ApiError> {
+    let is_plain = |json: &[u8]| Envelope::of_json(json).is_none_or(|it| it.key.is_none());
     let value = |queue: &str, json: &[u8]| {
-        let is_sealed = || Envelope::of_json(json).is_some_and(|it| it.key.is_some());
-        refuse(queue, machine.is_sealed(queue) && !is_sealed(), "this value is not")
+        refuse(queue, machine.is_sealed(queue) && is_plain(json), "this value is not")
     };
     let of_task = |id, json: &[u8]| {
         machine.queue_of_task(TaskId::new(id)).map_or(Ok(()), |it| value(it.as_str(), json))
@@ -57,6 +57,22 @@ pub(super) fn check(
         Command::PutSchedule(put) if !put.settings.paused => {
             value(&put.settings.queue, &put.settings.task.payload)
         }
+        // The deploy that seals a queue also seals the schedules that its code declares.
+        Command::PutQueue(put) if put.settings.sealed && !machine.is_sealed(&put.queue) => {
+            let mut schedules = machine.schedules(None, usize::MAX).into_iter();
+            let plain = schedules.find(|ScheduleView { settings: it, .. }| {
+                let is_own = it.queue == put.queue && it.declared.is_none();
+                is_own && !it.paused && is_plain(&it.task.payload)
+            });
+            plain.map_or(Ok(()), |ScheduleView { name, .. }| {
+                let detail = format!(
+                    "the queue {} cannot be sealed, because the schedule {name} has a plain payload; \
+                     put that again with a key, or pause it",
+                    put.queue
+                );
+                Err(ApiError::new(Code::InvalidArgument, detail))
+            })
+        }
         Command::ChangeTask(it) => {
             it.payload.as_ref().map_or(Ok(()), |json| of_task(it.task, json))
         }
@@ -74,7 +90,8 @@ pub(super) fn check(
 }
 
 fn refuse(queue: &str, is_refused: bool, reason: &str) -> Result<(), ApiError> {
-    let advice = "use a library or the command, with FERRY_SEALING_KEYS_FILE";
+    let advice =
+        "set FERRY_SEALING_KEYS_FILE for a library or the command, or give `ferry push` --sealed";
     let detail = || format!("the queue {queue} is sealed, and {reason}; {advice}");
     if is_refused { Err(ApiError::new(Code::Forbidden, detail())) } else { Ok(()) }
 }

@@ -70,6 +70,13 @@ pub(super) async fn add_matches(
     loop {
         let select = |machine: &Machine, grants: &Grants<'_>| {
             grants.check_filter(Permission::Manage, &change.filter)?;
+            let only = change.filter.queue.as_deref();
+            if let Some(queue) =
+                machine.sealed_queues().find(|it| only.is_none_or(|only| only == it.as_str()))
+            {
+                let rule = format!("cannot be searched in the sealed queue {queue}; use `failure`");
+                return Err(ApiError::invalid("filter.error", rule));
+            }
             let (keys, until) = machine.errors_to_search(change, after);
             Ok(Ok((keys, until.map(TaskId::new))))
         };

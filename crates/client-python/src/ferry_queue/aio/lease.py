@@ -24,8 +24,9 @@ from ferry_queue.running.attempt import decode_payload
 from ferry_queue.running.live import Live
 from ferry_queue.running.outcome import Outcome
 from ferry_queue.running.report import Report
+from ferry_queue.transport.attempt import Request
 from ferry_queue.transport.documents import UNOPENED, encode
-from ferry_queue.transport.envelopes import INLINE_BYTES_MAX
+from ferry_queue.transport.envelopes import INLINE_BYTES_MAX, STORE_PAUSE
 
 # Fraction of the lease duration after which a lease is extended.
 EXTEND_AFTER = 1 / 3
@@ -114,8 +115,6 @@ class Lease:
         """
         try:
             return await self._send(outcome)
-        except ValueUnavailable as outage:
-            return await self._send(Outcome.of_error(outage))
         except RequestRejected as error:
             detail = error.problem.get("detail", error.code)
             is_dead = error.status in UNACCEPTABLE
@@ -235,14 +234,24 @@ class Lease:
         return outcome, state
 
     async def _write(self, action: str, body: Any) -> dict[str, Any]:
+        request = Request.write("POST", "leases", self.id, action, body=body)
+        await self._store_values(request)
         try:
-            answer = await self._client.write("POST", "leases", self.id, action, body=body)
+            answer = await self._client.send(request)
         except RequestRejected as error:
             # The cluster returns this code if the task was cancelled.
             if error.code == "wrong_state":
                 raise LeaseLost(error.problem) from error
             raise
         return answer.document or {}
+
+    async def _store_values(self, request: Request, is_over: Callable[[], bool] = bool) -> None:
+        """Waits for the store, because a decline would repeat the finished work."""
+        while not is_over():
+            with contextlib.suppress(ValueUnavailable):
+                return await self._client.encode(request)
+            await asyncio.sleep(STORE_PAUSE)
+        raise LeaseLost({"code": "lease_lost", "detail": "the store has not taken a value"})
 
     async def _send_extension(self, body: dict[str, Any]) -> dict[str, Any]:
         start = self.start_fields()

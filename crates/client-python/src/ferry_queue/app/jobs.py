@@ -72,6 +72,8 @@ class Jobs:
             # The cluster would ignore it, and change all jobs.
             if not value:
                 raise ValueError(f"{name} must not be {value!r}; leave it out to select any")
+        if "error" in conditions and producer.cluster.codec.envelopes.keys:
+            raise ValueError("sealed errors cannot be searched; select by `failure`")
         self._producer = producer
         self._filter: dict[str, Any] = {
             "type" if name == "name" else name: it for name, it in conditions.items()

@@ -22,6 +22,7 @@ from ferry_queue.transport.attempt import Answer, Request, api_path
 from ferry_queue.transport.batches import TASKS_MAX, NewTask, batches
 from ferry_queue.transport.cluster import Cluster, Operation, drive
 from ferry_queue.transport.documents import STORED, UNOPENED, encode
+from ferry_queue.transport.envelopes import STORE_PAUSE
 
 T = TypeVar("T")
 # Stores some records once, however often it is called.
@@ -238,9 +239,10 @@ class ClusterStore:
                 if isinstance(error, RequestRejected):
                     if error.code not in passing or self._attempt.is_interrupted:
                         raise
-                elif self._attempt.is_lost or isinstance(error, ValueUnavailable):
+                elif self._attempt.is_lost:
                     raise
-            yield RETRY_DELAY
+                delay = STORE_PAUSE if isinstance(error, ValueUnavailable) else RETRY_DELAY
+            yield delay
 
     def _send(self, request: Request) -> Answer:
         # A child process has nobody to share requests with, and a loop cannot wait for itself.

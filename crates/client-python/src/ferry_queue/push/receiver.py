@@ -68,7 +68,7 @@ class PushedLease(Lease):
         """Sets the response, and returns the state that it should give the task."""
         report = self.report.fields() if outcome.is_wait else {}
         request = Request("POST", "/v1/leases/", self.settlement(outcome, **report))
-        await self._client.encode(request)
+        await self._store_values(request, self.has_ended.is_set)
         self.response = Response(200, request.content, outcome.action)
         self.has_ended.set()
         if outcome.action != "nack":

@@ -26,7 +26,7 @@ class Recorder(Producer):
     """A producer that sends no requests."""
 
     def __init__(self, app: App, captured: Captured) -> None:
-        codec = Codec(keys=(), prefix="")
+        codec = Codec(keys="plain", prefix="")
         super().__init__(app.tasks, lambda: Cluster("http://captured.invalid", codec=codec))
         self._captured = captured
 

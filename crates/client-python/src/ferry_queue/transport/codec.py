@@ -8,6 +8,7 @@ import json
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
 from typing import Any
 
 from ferry_queue.errors import ValueDamaged, ValueUnavailable
@@ -263,8 +264,8 @@ def shortened(text: bytes, bytes_max: int) -> bytes:
 def headline(error: str) -> str:
     """Returns the class of an exception and its place in the code, which stay readable."""
     found = re.match(r'{"exception":"[^:"]*:([\w.<>]{1,50})', error.rpartition("\n")[2])
-    # A message can look like a frame.
-    places = [it for it in PLACE.findall(error) if found and os.path.isfile(it[0])]
-    place = f" at {os.path.basename(places[-1][0]):.40}:{places[-1][1]:.6}" if places else ""
+    # A message can look like a frame, with a name for which `Path.is_file` would raise.
+    places = [it for it in PLACE.findall(error) if found and os.path.isfile(it[0])]  # noqa: PTH113
+    place = f" at {Path(places[-1][0]).name:.40}:{places[-1][1]:.6}" if places else ""
     name = error if error == "time limit exceeded" else found[1] if found else "error"
     return f"{name}{place} (sealed)"

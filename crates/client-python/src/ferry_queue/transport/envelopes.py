@@ -5,8 +5,11 @@ from __future__ import annotations
 import base64
 import hashlib
 import hmac
+import inspect
+import logging
 import os
 from collections.abc import Iterable
+from pathlib import Path
 from typing import Protocol
 
 from ferry_queue.errors import ValueDamaged, ValueUnavailable
@@ -18,6 +21,10 @@ PLAIN = "plain"
 NONCE_BYTES = 12
 # Larger values go to the store, if there is one.
 INLINE_BYTES_MAX = 64 << 10
+# Seconds after which a worker offers the store a value of finished work again.
+STORE_PAUSE = 2.0
+
+log = logging.getLogger("ferry_queue.client")
 
 
 class ValueStore(Protocol):
@@ -73,12 +80,17 @@ class Envelopes:
         source = "`sealing_keys`"
         if lines is None and (file := os.environ.get(KEYS_FILE)):
             # The variable may hold a key by mistake.
-            if not os.path.exists(file):
+            if not Path(file).exists():
                 raise ValueError(f"{KEYS_FILE} must name a file, which is missing")
             source, lines = file, read_text(file)
-            if not lines.split():
-                raise ValueError(f"{file} contains no sealing key")
-        words = lines.split() if isinstance(lines, str) else list(lines or ())
+        words = (lines if isinstance(lines, str) else " ".join(map(str, lines or ()))).split()
+        if lines is not None and not words:
+            raise ValueError(f"{source} contains no sealing key")
+        if store is not None and not is_store(store):
+            raise TypeError(
+                "a store needs the methods put and get, which must not be async, "
+                "and keeps: a duration, or None for no limit"
+            )
         keys = [key_of(it, source, at) for at, it in enumerate(words, 1)]
         self.keys = {key.id: key for key in keys if key}
         # The key that seals.
@@ -96,6 +108,7 @@ class Envelopes:
             try:
                 self.store.put(name, data)
             except Exception as error:
+                log.warning("the store has not taken a value: %r", error)
                 raise ValueUnavailable(f"the store has not taken a value: {error!r}") from error
             return f"ref1.{key.id if key else PLAIN}.{name}.{len(content)}"
         if key is None:
@@ -129,6 +142,14 @@ class Envelopes:
             state = "missing from" if data is None else "damaged in"
             raise ValueDamaged(f"the value {name} is {state} the store")
         return data
+
+
+def is_store(store: object) -> bool:
+    """Nobody would await a coroutine, so its value would be lost."""
+    methods = [getattr(store, it, None) for it in ("put", "get")]
+    return hasattr(store, "keeps") and all(
+        callable(it) and not inspect.iscoroutinefunction(it) for it in methods
+    )
 
 
 def key_of(word: str, source: str, number: int) -> Key | None:

@@ -123,7 +123,7 @@ impl ChildFailed {
             position,
             id: failed.task,
             state: failed.state,
-            error: failed.error.clone(),
+            error: failed.error.as_ref().map(|it| it.lines().take(1).collect()),
             mark,
         }
     }

@@ -13,6 +13,8 @@ use crate::machine::apply::{ApplyContext, TASK_STEPS};
 use crate::machine::task::{Task, error_line};
 use crate::row::{Durable, LeftoverRow, Life};
 
+const SEALED_LINE: &str = "(sealed)\n$ferry:value siv1.";
+
 /// A task that has ended or was removed.
 pub(in crate::machine::apply) struct Ending {
     id: TaskId,
@@ -34,7 +36,8 @@ impl Ending {
             durable: task.durable().copied().unwrap_or_default(),
             life: task.life(),
             state: if task.is_unfinished() { StateName::Unknown } else { task.state().name() },
-            error: error_line(error, true).into(),
+            // Only the parent can find the first line of a sealed error.
+            error: if error.contains(SEALED_LINE) { error } else { error_line(error, true) }.into(),
             is_dead_letter: task.died_in().is_some(),
             is_undone: task.is_undone(),
         }
@@ -79,6 +82,8 @@ impl ApplyContext<'_> {
         self.work.add_task(parent, footprint);
         self.work.add(2 * TASK_STEPS);
         let (kind, state) = (RecordKind::Outcome.into(), state.into());
+        let is_whole = self.machine.has(Feature::Sealing);
+        let error = if is_whole { error } else { error_line(&error, true).into() };
         let outcome = Record {
             kind,
             child: durable.child,
