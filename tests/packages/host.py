@@ -62,9 +62,10 @@ class Host:
             path = self.home / f".cargo/registry/src/index/{crate}-{version}" / name
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text)
-        self.target = self.home / ".cache/ferry/target"
-        (self.target / "quick").mkdir(parents=True)
-        (self.target / "quick/ferry").symlink_to(os.environ["FERRY_BIN"])
+        self.target = self.home / "target"
+        self.environment["CARGO_TARGET_DIR"] = str(self.target)
+        (self.target / "debug").mkdir(parents=True)
+        (self.target / "debug/ferry").symlink_to(os.environ["FERRY_BIN"])
 
     def link(self, name, program=None):
         (self.programs / name).symlink_to(shutil.which(program or name))

@@ -11,7 +11,7 @@ from host import COMPILER, Host
 from machine import REPOSITORY
 
 PORTABLE_SCRIPTS = [
-    *(f"scripts/{name}" for name in ["cargo", "demo", "install", "test", "lib/lanes", "lib/rustc"]),
+    *(f"scripts/{name}" for name in ["demo", "install", "test", "lib/lanes", "lib/rustc"]),
     *(f"scripts/lib/{it}" for it in ["cluster", "packages", "rocksdb", "setup", "suite", "system"]),
     "tests/quick/run",
     "tests/releases/names/run",
@@ -28,6 +28,7 @@ UNPORTABLE = {
     r"sed [^|]*(\\[|+?sw]|/p \})": r"sed 's/a\|b//'",
     r"paste -\S+ *($|[)|])|wc -l": "$(paste -sd,)",
 }
+WRAPPER = "CARGO_CRATE_NAME=librocksdb_sys ROCKSDB_LIB_DIR=scripts/lib/rocksdb scripts/lib/rustc rustc"
 CARGO_TEST = """[[ "$*" = test* && "$*" != *--no-run ]] || exit 0
 echo "     Running tests/store.rs (build/ferry-store/1f/out/store-1f)
 
@@ -139,7 +140,7 @@ def test_other_suites_are_listed_but_refused(mac):
 )
 def test_a_system_that_cannot_build_is_refused(mac, program, script, message):
     mac.fake(program, script)
-    assert message in mac.run("scripts/cargo", status=1)
+    assert message in mac.run("scripts/install", status=1)
 
 
 def test_a_newer_python_is_found(mac):
@@ -150,11 +151,14 @@ def test_a_newer_python_is_found(mac):
 def test_build_scripts_are_dynamic_with_musl(tmp_path):
     host = Host(tmp_path, "musl")
     host.fake("cargo", 'echo "$RUSTFLAGS"')
-    assert "-g -Ctarget-feature=-crt-static\n" in host.run("RUSTFLAGS=-g scripts/cargo")
+    assert "-g -Ctarget-feature=-crt-static\n" in host.run("RUSTFLAGS=-g; . scripts/lib/setup; cargo")
 
 
 def test_rocksdb_syncs_fully_on_a_mac(mac):
-    mac.run("scripts/cargo build")
+    mac.run(f"{WRAPPER} --emit=dep-info,metadata")
+    assert mac.calls("g++") == []
+    mac.run(f"{WRAPPER} --emit=dep-info,metadata,link -C opt-level=1")
+    assert f"-L native={mac.target}/rocksdb/1-" in mac.calls("rustc")[-1]
     assert {"-DOS_MACOSX", "-DHAVE_FULLFSYNC"} <= set(mac.calls("g++")[-1].split())
 
 
@@ -162,7 +166,7 @@ def test_each_target_has_its_own_rocksdb(mac):
     mac.fake("zig", f'if [ "$1" = ar ]; then touch "$3"; else {COMPILER}; fi')
     mac.environment |= {"CXX": "zig c++", "AR": "zig ar"}
     for system in ["unknown-linux-gnu", "unknown-linux-musl", "apple-darwin"]:
-        mac.run(f". scripts/lib/setup; use_libraries demo aarch64-{system}")
+        mac.run(f"{WRAPPER} --emit=metadata,link --target aarch64-{system}")
         assert {"-O0", "-mcpu=generic+crc+crypto"} <= set(mac.calls("zig")[-2].split())
     assert len(list(mac.target.glob("rocksdb/*/librocksdb.a"))) == 3
 
@@ -170,13 +174,13 @@ def test_each_target_has_its_own_rocksdb(mac):
 @pytest.mark.parametrize("system", ["macos", "musl"])
 def test_a_second_build_of_rocksdb_waits(tmp_path, system):
     host = Host(tmp_path, system)
-    host.run("scripts/cargo build")
+    host.run("scripts/lib/rocksdb 1")
     [path] = host.target.glob("rocksdb/*.lock")
-    command = [REPOSITORY / "scripts/cargo", "build"]
+    command = [REPOSITORY / "scripts/lib/rocksdb", "1"]
     with path.open() as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         second = subprocess.Popen(command, env=host.environment, stderr=subprocess.PIPE, text=True)
         assert "Waiting for another build" in second.stderr.readline()
-        assert len(host.calls("cargo")) == 1
+        assert second.poll() is None
     assert second.communicate(timeout=30) == (None, "")
-    assert len(host.calls("cargo")) == 2
+    assert len(host.calls("ar")) == 1

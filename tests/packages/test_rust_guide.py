@@ -29,7 +29,7 @@ def examples():
 
 def library_options():
     """Returns the options with which rustc finds the guide's dependencies in the quick build."""
-    build = ["bash", "-c", ". scripts/lib/setup; build quick --message-format=json"]
+    build = ["bash", "-c", ". scripts/lib/setup; build dev --message-format=json"]
     messages = map(json.loads, subprocess.check_output(build, cwd=ROOT).splitlines())
     # A crate that macros use has a second build without optimisation.
     built = sorted(

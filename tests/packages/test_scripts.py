@@ -1,5 +1,6 @@
 """Runs scripts/test and scripts/release in a copy of the source. What they call is replaced."""
 
+import json
 import os
 import re
 import shutil
@@ -42,7 +43,7 @@ def copy(tmp_path):
 
 
 def test_all_suites_run_despite_a_failure_and_are_summed_up(copy):
-    runners = dict(re.findall(r"(?m)^([a-z]+) +(\S+/\S+)", copy.run("scripts/test --list")))
+    runners = dict(re.findall(r"(?m)^ +([a-z]+) +(\S+/\S+)", copy.run("scripts/test --list")))
     found = [*copy.root.glob("tests/*/run"), *copy.root.glob("crates/*/tests/run")]
     assert {str(path.relative_to(copy.root)) for path in found} <= set(runners.values())
     copy.replace("scripts/lib/suite", "use_ferry() { :; }; prepare_all_suites() { :; }")
@@ -55,26 +56,22 @@ def test_all_suites_run_despite_a_failure_and_are_summed_up(copy):
     ran = set(re.findall(r"(?m)^ran (\w+)", output))
     assert runners.keys() - ran == {"quick", "chaos", "planted", "cross", "soak"}
     for row in [
-        "cluster T T - FAILED",
-        "chaos T T - skipped skipped: it needs root",
-        "monitoring T T - passed",
+        "cluster T T FAILED",
+        "chaos T T skipped skipped: it needs root",
+        "monitoring T T passed",
     ]:
         assert row in re.sub(r"\d+:\d\d", "T", " ".join(output.split()))
     assert copy.run("scripts/test python -k 'a b'") == "ran python -k a b\n"
+    ran = re.findall(r"(?m)^ran (\w+)", copy.run("scripts/test faults"))
+    assert sorted(ran) == ["disks", "failover", "sim"]
     assert "--list" in copy.run("scripts/test pyhton", status=2)
 
 
-def test_a_run_without_repetitions_names_the_suites_over_their_budget(copy):
+def test_only_the_option_leaves_out_repetitions(copy):
     copy.replace("scripts/lib/suite", "use_ferry() { :; }")
-    table = re.sub(r"(?m)^(nginx .*)\d:\d\d", r"\g<1>0:00", copy.read("scripts/test"))
-    (copy.root / "scripts/test").write_text(table)
-    for suite in ["nginx", "sqs"]:
-        copy.replace(f"tests/{suite}/run", 'echo "once=$FERRY_TEST_ONCE."; sleep 1')
-    late, in_time = (copy.run(f"scripts/test --once {suite}") for suite in ["nginx", "sqs"])
-    assert re.search(r"nginx .* 0:00  passed; 0:\d\d OVER BUDGET", late)
-    assert "once=1." in in_time and "OVER" not in in_time
-    whole = copy.run("FERRY_TEST_ONCE=1 scripts/test nginx")
-    assert "once=." in whole and "OVER" not in whole
+    copy.replace("tests/nginx/run", 'echo "once=$FERRY_TEST_ONCE."')
+    assert "once=1." in copy.run("scripts/test --once nginx")
+    assert "once=." in copy.run("FERRY_TEST_ONCE=1 scripts/test nginx")
 
 
 def test_a_release_is_listed_and_the_source_gets_the_next_version(copy):
@@ -112,24 +109,14 @@ def test_a_release_is_listed_and_the_source_gets_the_next_version(copy):
     assert "describe 90.0.0" in copy.run("scripts/release 91.0.0", status=1)
 
 
-def test_clones_that_share_the_build_directory_each_build_their_own_source(tmp_path):
-    for name in ["first", "second"]:
-        clone = tmp_path / name
-        shutil.copytree(REPOSITORY / "scripts", clone / "scripts")
-        (clone / "src").mkdir()
-        (clone / "src/main.rs").write_text(f'fn main() {{ print!("{name}") }}')
-        manifest = '[package]\nname = "ferry-cli"\nedition = "2024"\n[workspace]\n'
-        (clone / "Cargo.toml").write_text(manifest)
+def test_plain_cargo_shares_the_build_of_the_scripts():
+    def compiled(command):
+        messages = subprocess.check_output(["bash", "-c", command], cwd=REPOSITORY).splitlines()
+        artifacts = [it for it in map(json.loads, messages) if it["reason"] == "compiler-artifact"]
+        return {it["filenames"][0] for it in artifacts}
 
-    def run(name):
-        command = ["bash", "-c", ". scripts/lib/setup; cargo run --offline"]
-        environment = {**os.environ, "CARGO_TARGET_DIR": str(tmp_path / "target")}
-        ended = subprocess.run(
-            command, cwd=tmp_path / name, env=environment, capture_output=True, text=True
-        )
-        return ended.stdout, "Compiling" in ended.stderr
-
-    assert run("first") == ("first", True)
-    assert run("second") == ("second", True)
-    assert run("second") == ("second", False)
-    assert run("first") == ("first", True)
+    of_scripts = compiled(". scripts/lib/setup; build dev --message-format=json")
+    assert len(of_scripts) > 100
+    for command in ["build --bin ferry", "test --no-run --bin ferry --test quick"]:
+        plain = compiled(f"cargo {command} --message-format=json")
+        assert [it for it in of_scripts - plain if it.endswith(".rlib")] == []

@@ -64,8 +64,7 @@ fn build() -> PathBuf {
         test.ancestors().nth(5).expect("a test is in <profile>/build/<package>/<hash>/out");
     let profile = folder.file_name().filter(|name| *name != "debug").unwrap_or("test".as_ref());
     let mut cargo = Command::new(env!("CARGO"));
-    // With a test, the libraries have the same features as in `cargo test`, and are not built again.
-    cargo.args(["build", "--quiet", "--workspace", "--bin=ferry", "--test=add_node"]);
+    cargo.args(["build", "--quiet", "--workspace", "--bin=ferry"]);
     cargo.arg("--profile").arg(profile);
     cargo.arg("--target-dir").arg(folder.parent().expect("a profile is in the build directory"));
     // Some build scripts run again if they inherit these variables.
