@@ -92,6 +92,9 @@ await confirmed("This is a copy");
 assert.equal((await counts("parcels")).ready, 1);
 await open("/");
 await page.getByText("2 tasks wait in this dead-letter queue.").first().waitFor();
+await open("/failures?queue=parcels");
+await page.getByRole("link", { name: "Keys of its dead letters" }).click();
+await page.getByRole("heading", { name: "Keys of parked" }).waitFor();
 for (const [path, label] of [
   ["/queues/parked", "Move them back"],
   ["/tasks?state=ready&error=no+address", "Move them back"],

@@ -28,7 +28,9 @@ UNPORTABLE = {
     r"sed [^|]*(\\[|+?sw]|/p \})": r"sed 's/a\|b//'",
     r"paste -\S+ *($|[)|])|wc -l": "$(paste -sd,)",
 }
-WRAPPER = "CARGO_CRATE_NAME=librocksdb_sys ROCKSDB_LIB_DIR=scripts/lib/rocksdb scripts/lib/rustc rustc"
+WRAPPER = (
+    "CARGO_CRATE_NAME=librocksdb_sys ROCKSDB_LIB_DIR=scripts/lib/rocksdb scripts/lib/rustc rustc"
+)
 CARGO_TEST = """[[ "$*" = test* && "$*" != *--no-run ]] || exit 0
 echo "     Running tests/store.rs (build/ferry-store/1f/out/store-1f)
 
@@ -151,7 +153,9 @@ def test_a_newer_python_is_found(mac):
 def test_build_scripts_are_dynamic_with_musl(tmp_path):
     host = Host(tmp_path, "musl")
     host.fake("cargo", 'echo "$RUSTFLAGS"')
-    assert "-g -Ctarget-feature=-crt-static\n" in host.run("RUSTFLAGS=-g; . scripts/lib/setup; cargo")
+    assert "-g -Ctarget-feature=-crt-static\n" in host.run(
+        "RUSTFLAGS=-g; . scripts/lib/setup; cargo"
+    )
 
 
 def test_rocksdb_syncs_fully_on_a_mac(mac):

@@ -264,7 +264,7 @@ test("a slow upload keeps its lease and delays no dequeue, and a failed one repe
   const run = (_, task) => attempts.push(task.attempt) && value;
   const job = await ferry.task({ name: "grow", lease: "1s", retry: once, run }).enqueue();
   const others = await echo.enqueueMany(Array(50).keys());
-  store.put = async (...object) => {
+  store.put = async () => {
     store.put = put;
     started.open();
     await upload;
