@@ -33,6 +33,8 @@ EXEMPT_FIELDS = {
     "children.tasks.unique.max_delay_ms": "a child replaces no task",
     "children.tasks.depends_on": "not allowed for a child",
     "{task}/signals.unique": "the path names the task",
+    ".sealed": "a history has only plain values; tests/workers has the laws of sealing",
+    ".values_kept_ms": "only refuses a declaration",
 }
 COMBINABLE = ["queues/{queue}/tasks", "leases/settle"]
 COMBINABLE += [f"leases/{{lease}}/{action}" for action in ("ack", "nack", "extend", "release")]

@@ -4,7 +4,8 @@
 //! Most functions panic on unexpected answers and timeouts, so that tests need no error handling.
 
 // The manifest of the workspace says why these are dependencies.
-use {regex_automata as _, regex_syntax as _};
+use regex_automata as _;
+use regex_syntax as _;
 
 pub mod check;
 pub mod fleet;

@@ -30,7 +30,6 @@ pub(crate) use command::{authorize, authorize_dequeue};
 pub(crate) use grants::Grants;
 pub(crate) use record_scope::filter_records;
 pub(crate) use revocation::{Standing, is_revoked, signed_by, until_denied, until_revoked};
-pub(crate) use sealing::can_open;
 pub(crate) use session::{SESSION_TIME, new_session, open_session};
 
 /// Reads the state with the current permissions of the caller.

@@ -3,21 +3,14 @@
 use ferry_api::headers::FERRY_SEALING;
 use ferry_api::{Code, Envelope};
 use ferry_core::command::{Command, Enqueue, Step};
-use ferry_core::{Machine, ScheduleView, WorkerView};
+use ferry_core::{Machine, ScheduleView};
 use ferry_types::TaskId;
 
 use crate::request::ApiRequest;
 use crate::response::ApiError;
+use crate::workers::SEALING_LABEL;
 
-/// The label of a worker that has registered with [`FERRY_SEALING`].
-const LABEL: &str = "ferry.sealing";
-
-/// Returns false if a registered worker must not get the tasks of a queue.
-pub(crate) fn can_open(machine: &Machine, worker: &WorkerView<'_>, queue: &str) -> bool {
-    !machine.is_sealed(queue) || worker.settings.labels.contains_key(LABEL)
-}
-
-/// Also adds [`LABEL`] to the registration of a worker.
+/// Also adds [`SEALING_LABEL`] to the registration of a worker.
 #[expect(clippy::wildcard_enum_match_arm, reason = "other commands have no payload or signal")]
 pub(super) fn check(
     machine: &Machine,
@@ -82,7 +75,7 @@ pub(super) fn check(
         Command::Signal(it) => of_task(it.task, &it.value),
         Command::Dequeue(it) => worker(&it.queues),
         Command::PutWorker(put) => {
-            put.settings.labels.extend(opens().then(|| (LABEL.into(), "true".into())));
+            put.settings.labels.extend(opens().then(|| (SEALING_LABEL.into(), "true".into())));
             worker(&put.settings.queues)
         }
         _ => Ok(()),

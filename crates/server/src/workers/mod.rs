@@ -33,6 +33,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use assignment_stream::{AssignmentStream, StreamFormat};
 use pending_settlements::PendingSettlements;
 pub(crate) use pending_settlements::SettlementGuard;
+pub(crate) use plan_assignments::SEALING_LABEL;
 pub(crate) use pollers::Poller;
 use pollers::Pollers;
 use sessions::Sessions;

@@ -9,7 +9,9 @@ use ferry_types::{Permission, QueueName, Timestamp};
 
 use super::Streams;
 use super::projected_capacity::{PendingChanges, ProjectedCapacity};
-use crate::access;
+
+/// The label of a worker that has registered with sealing keys.
+pub(crate) const SEALING_LABEL: &str = "ferry.sealing";
 
 /// Maximum number of assignments in a proposal. There are fewer if their payloads reach
 /// [`DEQUEUE_BYTES_MAX`].
@@ -99,7 +101,7 @@ pub(super) fn may_consume(
     worker: &WorkerView<'_>,
     queue: &str,
 ) -> bool {
-    if !access::can_open(machine, worker, queue) {
+    if machine.is_sealed(queue) && !worker.settings.labels.contains_key(SEALING_LABEL) {
         return false;
     } else if worker.owner.is_empty() {
         return true;
