@@ -22,9 +22,10 @@ def payloads_in(text):
     return re.findall(r"~p\d+~", text) + [base64.b64decode(it).decode() for it in encoded]
 
 
-def schedules_in(request):
+def schedules_in(request, answer):
     if request.route.startswith("PUT /v1/applications"):
-        return request.body.get("schedules", {}).values()
+        refused = {it.get("schedule") for it in answer.body.get("unapplied", []) if "code" in it}
+        return [it for name, it in request.body.get("schedules", {}).items() if name not in refused]
     return [request.body] if request.route.startswith("PUT /v1/schedules") else []
 
 
@@ -41,7 +42,7 @@ class Permissions(Law):
         caller, allows = request.caller, self.history.allows
         for payload in payloads_in(json.dumps(request.body)):
             self.authors[payload] = caller
-        for schedule in schedules_in(request) if answer.status < 300 else []:
+        for schedule in schedules_in(request, answer) if answer.status < 300 else []:
             for payload in payloads_in(json.dumps(schedule)):
                 self.arrive(payload, schedule["queue"], request)
         # The failure task of a workflow follows the failed step, wherever that was moved.
