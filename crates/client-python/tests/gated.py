@@ -24,6 +24,15 @@ def pass_gate(gate: str) -> str:
     return "passed"
 
 
+@app.around_worker
+@contextlib.contextmanager
+def clean_up(_):
+    yield
+    if gate := os.environ.get("GATED_CLEANUP"):
+        Path(f"{gate}.reached").touch()
+        time.sleep(600)
+
+
 @app.task
 def hold(gate: str) -> str:
     return pass_gate(gate)

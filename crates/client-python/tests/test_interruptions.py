@@ -111,6 +111,18 @@ def test_a_stop_does_not_repeat_a_job_that_may_start_once(app, gate, function, m
         job.result(TIMEOUT)
 
 
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+def test_a_signal_during_the_cleanup_still_returns_the_job(app, gate, number, monkeypatch):
+    monkeypatch.setenv("GATED_CLEANUP", str(cleanup := gate.with_name("cleanup")))
+    with worker(gate.parent, "--grace=0", "--session=600", app="gated") as process:
+        job = start(app.named("hold").options(lease=600), gate)
+        process.terminate()
+        wait_until(cleanup.with_suffix(".reached").exists, "the hook cleans up")
+        process.send_signal(number)
+        code = process.wait(TIMEOUT)
+    assert (job.status().state, code) == ("ready", 128 + number)
+
+
 def test_a_job_with_a_time_to_live_is_handed_over_for_free(cluster, app, gate):
     with worker(gate.parent, "--grace=600", "--name", app.queue, app="gated") as process:
         job = start(app.named("book").options(ttl=600, max_lost_leases=1), gate)

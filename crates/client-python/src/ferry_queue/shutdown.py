@@ -87,12 +87,13 @@ def stop_on_signals(
     stop: Callable[[float], object],
     grace: float,
     echo: float = 0.0,
+    end: Callable[[int], object] | None = None,
 ) -> None:
     """Calls `stop(grace)` at the first SIGTERM, Ctrl-C or Ctrl-Break, and `stop(0)` at later ones.
 
     Ignores a repetition within `echo` seconds, as from a launcher that passes signals on.
     Returns when the worker ends. Outside the main thread it returns at once, because only that
-    thread can handle signals.
+    thread can handle signals. With `end`, a signal after the return calls it with an exit code.
     """
     if threading.current_thread() is not threading.main_thread():
         return
@@ -118,9 +119,13 @@ def stop_on_signals(
                     stop(seconds)
                     log.warning("received %s: %s", signal.Signals(caught).name, step)
     finally:
-        forks.handlers.clear()
-        for number, handler in previous.items():
-            signal.signal(number, handler)
+        if end is None:
+            forks.handlers.clear()
+            for number, handler in previous.items():
+                signal.signal(number, handler)
+        else:
+            codes = (128 + it for it in iter(received.get, -1) if it)
+            threading.Thread(None, lambda: end(next(codes)), "ferry-signals", daemon=True).start()
 
 
 def before_exit() -> None:

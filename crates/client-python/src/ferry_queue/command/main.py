@@ -14,7 +14,7 @@ from typing import Any
 
 from ferry_queue import system
 from ferry_queue.app.batch import SLOTS_MAX
-from ferry_queue.command.leftovers import exit_within
+from ferry_queue.command.leftovers import end, exit_within
 from ferry_queue.command.loading import AppNotFound, load, set_up_log
 from ferry_queue.command.reload import IS_WATCHED, run_and_reload
 from ferry_queue.command.service import Service, WorkerHung
@@ -74,7 +74,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         only_runs_jobs.set()
         service = Service(app, settings)
         with service.hooks:
-            stop_on_signals(service.ended, service.stop, settings.grace, SIGNAL_ECHO)
+            stop_on_signals(service.ended, service.stop, settings.grace, SIGNAL_ECHO, end)
         service.ended.result()
         log.info("the worker has stopped")
     except (FerryError, ChildFailed, WorkerHung, OSError, ValueError) as error:
