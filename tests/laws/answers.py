@@ -50,7 +50,7 @@ class Repetitions(Law):
 
     def answered(self, request, answer):
         for write, first in [] if self.is_repeating else writes_of(request, answer):
-            if first.status < 300 and is_stored(write, first.body):
+            if first.status < 300 and is_stored(write, first.body, self.history.tasks):
                 self.recent.append((write, first))
 
     def intervene(self):
@@ -105,7 +105,7 @@ class Repetitions(Law):
         self.recent = deque(kept, maxlen=self.recent.maxlen)
 
 
-def is_stored(request, body):
+def is_stored(request, body, tasks_before):
     """Returns False for writes that have changed nothing. An ack needs no key."""
     if request.route.endswith("heartbeat") or (request.body or {}).get("dry_run"):
         return False
@@ -113,6 +113,10 @@ def is_stored(request, body):
         return False
     if request.route.endswith("settle") and all(it["status"] != 200 for it in body["settled"]):
         return False
+    if request.route == "DELETE /v1/workflows/{workflow}":
+        states = {it["state"] for it in tasks_before.values() if it.get("workflow") == body["id"]}
+        if states.issubset(ARCHIVED):
+            return False
     return bool(request.key) or request.route.endswith("/ack")
 
 

@@ -117,9 +117,6 @@ class Generator:
         }
 
     def wants(self, path, name):
-        # Without a draw, these fields leave the history of each seed as it is.
-        if name in ("sealed", "values_kept_ms"):
-            return False
         if name not in self.taste:
             self.taste[name] = self.random.choice(FREQUENCIES.get(name, [0, 0.05, 0.2]))
         return not is_exempt(path) and self.random.random() < self.taste[name]
