@@ -34,8 +34,7 @@ pub enum EventName {
     Redriven = 13,
     /// The last task that it waited for has finished.
     Unblocked = 14,
-    /// Removed by a purge, with its queue, at the end of its retention, or because there were too
-    /// many finished tasks.
+    /// Removed by a purge, with its queue, at the end of its retention, or for lack of room.
     Removed = 15,
     /// A task that it waits for has finished, but others have not.
     DependencyEnded = 16,

@@ -115,7 +115,8 @@ pub struct NewTask {
     )]
     pub on_cancel: bool,
     /// Sets `on_failure` and `on_cancel` for a failure task that undoes the work of this task. A
-    /// dead task can then be neither retried nor moved, and its children are cancelled.
+    /// dead task then cannot be moved, its retry must discard its records, and its children are
+    /// cancelled.
     #[serde(
         default,
         skip_serializing_if = "std::ops::Not::not",

@@ -58,8 +58,8 @@ pub enum TaskChange {
     Redriven,
     /// The last of the tasks that it waited for has ended.
     Unblocked,
-    /// Deleted by a purge, with its queue, at the end of its retention, or earlier if there are too
-    /// many finished tasks.
+    /// Deleted by a purge, with its queue, at the end of its retention, or earlier if a disk is
+    /// nearly full.
     Removed,
     /// One of the tasks that it waits for has ended, but others have not. Not recorded for tasks of
     /// workflows.

@@ -121,7 +121,7 @@ pub struct StepDocument {
 #[schemars(extend("x-fallback" = StepState::Waiting))]
 #[non_exhaustive]
 pub enum StepState {
-    /// Its function is running. Workers report this after about a second.
+    /// Its function is running. Workers report this after about half a second.
     #[default]
     Running,
     /// A sleep, a wait for a signal, or a call of children has begun.

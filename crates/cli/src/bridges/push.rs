@@ -29,7 +29,7 @@ While the target cannot be reached, tasks wait and keep their attempts. A 502 or
 a lost lease; see --decline-for. Any other status fails the attempt. A target in trouble gets fewer requests.
 
 Press Ctrl-C to stop once the running requests have finished. Press it again to close their \
-connections and release their tasks."
+connections, which counts as lost leases."
 )]
 pub(crate) struct Push {
     /// URL of the target; its path may contain {queue} and {type}

@@ -601,7 +601,7 @@ export interface Api {
         ttl_ms?: number | null;
         /** @description A name for this kind of task, for filters and limits. */
         type?: string | null;
-        /** @description Sets `on_failure` and `on_cancel` for a failure task that undoes the work of this task. A dead task can then be neither retried nor moved, and its children are cancelled. */
+        /** @description Sets `on_failure` and `on_cancel` for a failure task that undoes the work of this task. A dead task then cannot be moved, its retry must discard its records, and its children are cancelled. */
         undo?: boolean | null;
         /** @description A key that prevents the task from being enqueued twice. */
         unique?: Api["Unique"] | null;
@@ -1329,7 +1329,7 @@ export interface Api {
     /**
      * @description The states of a durable step.
      *
-     *     - `running`: Its function is running. Workers report this after about a second.
+     *     - `running`: Its function is running. Workers report this after about half a second.
      *     - `waiting`: A sleep, a wait for a signal, or a call of children has begun.
      *     - `succeeded`: A run has returned, or a wait for a signal has ended.
      *     - `failed`: A run, or one of its tries, has failed.
@@ -2027,7 +2027,7 @@ export interface Api {
         ttl_ms?: number | null;
         /** @description A name for this kind of task, for filters and limits. */
         type?: string | null;
-        /** @description Sets `on_failure` and `on_cancel` for a failure task that undoes the work of this task. A dead task can then be neither retried nor moved, and its children are cancelled. */
+        /** @description Sets `on_failure` and `on_cancel` for a failure task that undoes the work of this task. A dead task then cannot be moved, its retry must discard its records, and its children are cancelled. */
         undo?: boolean | null;
         /** @description A key that prevents the task from being enqueued twice. */
         unique?: Api["Unique"] | null;

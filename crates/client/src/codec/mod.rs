@@ -36,7 +36,7 @@ pub(crate) struct Codec {
 /// The values of a response that a client opens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Opening {
-    /// Those that need neither the store nor a missing key. The others stay envelopes.
+    /// Values that need neither the store nor a missing key. The others stay envelopes.
     Inline,
     /// All, or else the request fails.
     Whole,
