@@ -1,4 +1,7 @@
-"""Measures the archive. The script `archive` explains the arguments."""
+"""Fills the archive of one node, and measures it at a tenth of the tasks and with all of them.
+
+scripts/bench archive [TASKS]      by default 20000000, which need 10 GB of disk
+"""
 
 import base64
 import copy

@@ -1,4 +1,14 @@
-"""Measures the memory of one node. The script `memory` explains the arguments."""
+"""Fills one node with tasks, and prints their memory and the time of a restart.
+
+For jobs, also compares the dequeue rate with that of a short queue.
+
+scripts/bench memory [TASKS [SHAPES...]]      by default, 500000 tasks of each shape
+
+plain, job, customer   as in `ferry bench --shape`
+delayed, succeeded     jobs in these states
+retrying, dead         jobs that have failed once, with an error of 3.9 KB
+distinct               jobs that each have another retry policy
+"""
 
 import json
 import os

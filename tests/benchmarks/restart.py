@@ -1,4 +1,7 @@
-"""Measures the time of a restart. The script `restart` explains the arguments."""
+"""Fills one node of this source and one of the last release with jobs, and restarts them in turn.
+
+scripts/bench restart [JOBS [ROUNDS]]      by default, 5000000 jobs and 5 rounds
+"""
 
 import os
 import signal

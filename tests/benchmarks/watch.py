@@ -1,4 +1,11 @@
-"""The script `watch` explains the parts."""
+"""Measures what watchers and the figures by type cost on three nodes.
+
+scripts/bench watch [PARTS...]      by default, all
+
+watchers   memory and throughput with and without 5,000 watchers of different running jobs
+latency    the time from `emit` in Python to a reader at each node, beside a reader that stalls
+types      the memory of a node after a million tasks of one type, and of a million types
+"""
 
 import json
 import socket

@@ -1,6 +1,6 @@
 """Fills a cluster with a million tasks in 1,000 queues, and prints how long its pages take.
 
-python bench.py URL FINISHED_TASKS
+scripts/bench dashboard [FINISHED]      by default 20000000 archived tasks, which need 10 GB of disk
 """
 
 import http.client
@@ -11,14 +11,15 @@ import sys
 import time
 from datetime import UTC, datetime
 from typing import Any
-from urllib.parse import quote, urlsplit
+from urllib.parse import quote
 
 import archive
+from cluster import Cluster
 
 QUEUES = 1_000
 ROUNDS = 21
 HOUR_MS = 3_600_000
-node = http.client.HTTPConnection(urlsplit(sys.argv[1]).netloc)
+node = http.client.HTTPConnection("127.0.0.1")
 
 
 def send(method: str, path: str, body: object = None) -> bytes:
@@ -133,8 +134,7 @@ def milliseconds(path: str) -> float:
     return (time.perf_counter() - start) * 1_000
 
 
-def main() -> None:
-    finished = int(sys.argv[2])
+def main(finished: int) -> None:
     archived = fill_archive(finished) if finished else {}
     pages = fill() | archived
     print(f"{'page':36} median ms  slowest ms")
@@ -144,4 +144,6 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    with Cluster(1) as cluster:
+        node.port = cluster.port
+        main(int(sys.argv[1]) if sys.argv[1:] else 20_000_000)

@@ -1,4 +1,4 @@
-"""The benchmark of `scripts/bench overload`."""
+"""Finds the best rate of enqueues of three local nodes, then offers them five times as much."""
 
 import asyncio
 import json

@@ -107,11 +107,15 @@ def test_paths_exist(page):
     assert [it for it in files if not any(str(path).endswith(f"/{it}") for path in sources())] == []
 
 
+def is_runner(path):
+    return os.access(path, os.R_OK if path.suffix == ".py" else os.X_OK)
+
+
 @pytest.mark.parametrize("script", ["test", "bench"])
 def test_suites_and_benchmarks_exist(script):
     listed = subprocess.check_output([REPOSITORY / "scripts" / script, "--list"], text=True)
     runners = dict(re.findall(r"(?m)^ *([a-z]+) +(\S+/\S+)", listed))
-    assert [it for it in runners.values() if not os.access(REPOSITORY / it, os.X_OK)] == []
+    assert [it for it in runners.values() if not is_runner(REPOSITORY / it)] == []
     code = "\n".join(line for page in PAGES for line in page.spans + page.shell_lines)
     suites = re.findall(r"(?m)^[a-z]+$", listed)
     assert set(re.findall(rf"scripts/{script} ([a-z]+)", code)) <= {"all", *runners, *suites}

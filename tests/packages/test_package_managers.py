@@ -59,12 +59,13 @@ def scripts():
                     yield (REPOSITORY / folder / name).read_text(errors="replace")
 
 
-def test_the_table_has_every_package_of_every_script(host):
-    table = host.run('. scripts/lib/setup; echo "$package_names"')
-    rows = [line.split() for line in table.strip().splitlines()]
+def test_the_table_has_every_package_of_every_script():
+    table = (REPOSITORY / "scripts/lib/package-names.txt").read_text()
+    rows = [line.split() for line in table.splitlines()[1:]]
     assert {len(row) for row in rows} == {5}
     text = re.sub(r'"(\w+)-\$\w+"', r"\1-N", "\n".join(scripts()))
     lists = re.findall(r"\binstall_(?:packages|server|advice)((?: [a-z][\w.+-]*)+)", text)
+    lists += [re.sub(r"\S+:", "", it) for it in re.findall(r"(?m)^ *need ([^|&\n]+)", text)]
     for body in re.findall(r"(?ms)^missing_\w*packages\(\).*?^}", text):
         lists += re.findall(r"echo (\S+)", body)
     used = set(" ".join(lists).split())
