@@ -127,7 +127,7 @@ fn collect(
 
 fn range(kind: &str, schema: &Value) -> String {
     let (unit, min, max) = match kind {
-        "string" => (" characters", &schema["minLength"], &schema["maxLength"]),
+        "string" => (" bytes", &schema["minLength"], &schema["maxLength"]),
         "array" => (" items", &schema["minItems"], &schema["maxItems"]),
         _ => ("", &schema["minimum"], &schema["maximum"]),
     };
