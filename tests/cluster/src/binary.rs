@@ -64,7 +64,7 @@ fn build() -> PathBuf {
         test.ancestors().nth(5).expect("a test is in <profile>/build/<package>/<hash>/out");
     let profile = folder.file_name().filter(|name| *name != "debug").unwrap_or("test".as_ref());
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.args(["build", "--quiet", "--workspace", "--bin=ferry"]);
+    cargo.args(["build", "--workspace", "--bin=ferry"]);
     cargo.arg("--profile").arg(profile);
     cargo.arg("--target-dir").arg(folder.parent().expect("a profile is in the build directory"));
     // Some build scripts run again if they inherit these variables.
@@ -74,7 +74,9 @@ fn build() -> PathBuf {
             cargo.env_remove(name);
         }
     }
-    CommandOutput::new(&cargo.current_dir(repository()).output().expect("cargo runs")).ok();
+    // The build can take minutes, so its messages go to the terminal.
+    let status = cargo.current_dir(repository()).status().expect("cargo runs");
+    assert!(status.success(), "the build of ferry has failed");
     folder.join("ferry")
 }
 
