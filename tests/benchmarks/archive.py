@@ -53,6 +53,8 @@ def read_ms(node: Node, path: str) -> float:
     """Follows empty pages, as clients do."""
     started, token = time.monotonic(), ""
     while (page := json.loads(node.send("GET", path + token))).get("tasks") == []:
+        if "next_page_token" not in page:
+            break
         token = f"&page_token={page['next_page_token']}"
     return (time.monotonic() - started) * 1_000
 
